@@ -3,7 +3,7 @@ import CallRules
 package import ChannelMessages
 
 /// The calls of one caller to one skill. It chooses each call's queue, says which streams to keep, and moves the calls of a lost
-/// lane once no worker can hold them (docs/internals/lanes.md). Each call ends once: with its last piece, or `failed`.
+/// lane once no worker can hold them (docs/internals/regions.md). Each call ends once: with its last piece, or `failed`.
 ///
 /// The host calls `receiveTick` ten times a second while `needsTicks`. After its inputs it answers each `nextOffer`, handles
 /// `takeEvents`, calls `flush`, and carries out `effects`.

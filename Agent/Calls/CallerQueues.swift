@@ -2,6 +2,12 @@ import Base
 import ChannelMessages
 
 /// The queues of one skill that a caller uses. It chooses among them, and opens and closes their streams on demand.
+///
+/// A call goes to its parent's queue if a skill calls itself, else to the nearest lane, else to the main queue. A lane is
+/// skipped while it is silent, has refused the caller, is closed, or has no usable key. All queues share one record of the
+/// newest key, so a lane that still shows a retired key gets no calls until it has caught up. If its region is cut off just
+/// then, the calls of a caller that has seen the newer key wait. When an agent moves to another region, its open calls finish
+/// in the old lane.
 struct CallerQueues {
   var effects: [CallDispatcher.Effect] = []
   /// As in `CallDispatcher`.

@@ -1,10 +1,14 @@
 import Base
 
-/// Shares a worker's slots among its queues, in round-robin order. docs/internals/lanes.md gives the reasons.
+/// Shares a worker's slots among its queues, in round-robin order.
 ///
 /// Each queue is offered all slots, so a call costs no message to the other queues. A lease that finds no slot waits briefly.
 /// Then it goes back, and its queue gets a lower offer and is owed a turn. In that turn a slot stays free until the queue has
 /// answered, as a nearer queue would otherwise always fill it first.
+///
+/// Dividing the slots among the queues would leave some idle, and exact offers would send a message between regions for each
+/// local call. A lease that goes back uses no attempt, unless the worker crashes meanwhile. Nested calls go first only within
+/// their own queue. A deadlock across queues can take a few seconds to detect, and can fail one nested call in each.
 struct SharedSlots {
   /// What one queue's engine knows of the others.
   struct Offer {

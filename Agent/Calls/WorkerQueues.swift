@@ -6,6 +6,8 @@ package import ChannelMessages
 /// The host keeps a stream for `main`, and one for each lane between `attach` and `detach`. What happens on a stream, and the
 /// ticks, go to this type. All that concerns one lease goes to its queue's `engine`, as does the main queue's `configure`. After
 /// `flush` the host carries out `events`, and then the events and the outbox of each engine in `all`.
+///
+/// A drain waits at most 1 s for an unreachable lane, or up to one lease if the worker has a result to deliver there.
 package struct WorkerQueues {
   package enum Event {
     case attach(ServedQueue)

@@ -2,6 +2,8 @@
 ///
 /// A *hash slot*, 0 to 4,095, has the ids that begin with its 12 bits. A *private slot*, from 4,096, has those that begin with 48
 /// one bits and then its index. No name hashes to such an id, so a private slot holds only what the ring's map places there.
+///
+/// The rows of private slots therefore form ranges of keys behind those of slot 4,095.
 public enum SlotSpace {
   @inlinable public static var hashSlotCount: Int { 1 << 12 }
   /// Every slot's number is below this bound.

@@ -3,6 +3,14 @@ internal import CRocksDB
 internal import CRocksReads
 
 /// A RocksDB iterator over one table at one point in time. It stays on the thread that made it.
+///
+/// Before RocksDB 8.7, an iterator can drop a read error: at the first block of a level's next file (pull request 11782), and
+/// when it skips a deleted range (11786). A scan would then omit rows and report success, so `hasRow` checks a count of failed
+/// reads. A lookup of one key returns its error, and needs no guard.
+///
+/// Compactions have no such guard. Those of 7.8.3 need none, as `VersionSet::MakeInputIterator` builds an iterator without the
+/// unchecked steps: they fail, keep their input, and RocksDB refuses writes until a restart. Those of 8.1 to 8.6
+/// (`CompactionMergingIterator`) can lose rows, so do not build with these versions.
 struct Cursor: ~Copyable {
   private let database: Database
   private let table: Table

@@ -141,6 +141,25 @@ final class Database: @unchecked Sendable {
 }
 
 /// RocksDB's option objects; they must outlive the database.
+///
+/// The release bundles Debian 12's RocksDB 7.8.3, which is built with assertions. Before you change an option or the version,
+/// check these later fixes from RocksDB's HISTORY.md (up to 11.7). Each line says why the fault spares the store on 7.8.3.
+///
+/// - 8.7, a failed flush deletes the output of a concurrent one: with two background jobs, one flush runs at a time.
+/// - 8.7, the rate limiter stops granting requests: no rate limit is set.
+/// - 9.4, a checkpoint links a log that is not synced: a backup pauses writes to RocksDB, and flushes its tables first.
+/// - 9.5, a failed write of a new manifest deletes the valid one: 7.8.3 stops deleting files after such an error. 8.9 (Ubuntu
+///   24.04) has neither protection, so a write that fails while a manifest of 64 MiB is replaced can leave it unable to open.
+/// - 9.5, `SeekForPrev` misses rows with partitioned filters: the filters are not partitioned.
+/// - 9.10, a compaction drops a key under a snapshot at sequence 0: the store takes no snapshots.
+/// - 10.9, a checkpoint waits for ever for a purge of files: `Database.copy` wakes it with a flush.
+/// - 11.6, closing a read-only database deletes live files: 7.8.3 purges files only in a database that is open for writing.
+///
+/// The other fixes concern unused features: transactions, merges, `MultiGet`, ingestion, timestamps, blob files, asynchronous
+/// I/O, atomic flushes and other compaction styles.
+///
+/// A block's checksum does not cover its position, so a valid block that the disk returns from the wrong place passes. Table
+/// format 6 (RocksDB 8.6) detects that, but 7.8.3 cannot read it.
 final class SharedOptions {
   let database: OpaquePointer
   let records: OpaquePointer

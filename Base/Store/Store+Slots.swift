@@ -129,7 +129,8 @@ extension Store {
   ///
   /// A few rows are named one by one, and a range without any costs nothing: as long as RocksDB has the deletion of a whole
   /// range in memory, it steps over each row under it in every read that comes near, whatever bounds the read has, and each
-  /// such deletion makes reads of its table slower.
+  /// such deletion makes reads of its table slower. With range deletions alone, finding the heads of empty slots took most of a
+  /// node's processor time after a few thousand moves.
   /// - Returns: whether a range is deleted as a whole: then `flush` soon.
   @discardableResult
   public func delete(_ ranges: [SlotRange], into set: inout WriteSet) -> Bool {

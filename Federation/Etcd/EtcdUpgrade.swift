@@ -5,6 +5,10 @@ public import ClusterMessages
 ///
 /// Once all members have run a newer minor version, no older etcd can open their data or join them. That would prevent a rollback
 /// to a release that bundles no etcd, so an existing etcd changes only on an operator's command.
+///
+/// The record's flag `bundled` chooses the program. A first etcd gets it if all nodes have a bundled program, a recovery keeps
+/// it, and `metadata upgrade` sets it. The coordinator also sets it once all members happen to run the bundled version, so that
+/// no node returns to an older program.
 public enum EtcdUpgrade {
   /// Returns whether a new etcd runs the bundled program. One that replaces a lost etcd runs the same programs as that one.
   public static func startsBundled(after record: ClusterEtcd?, reports: [ClusterEtcdReport]) -> Bool

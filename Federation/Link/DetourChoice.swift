@@ -3,6 +3,12 @@ public import Base
 /// Chooses the way to one peer: direct, or through a third node while only that way answers.
 ///
 /// The host calls `tick` at a steady pace, sends a ping over each way that `tick` returns, and reports the answers.
+///
+/// After a silence of `timeout`, one helper at a time is tried beside the direct way. Each of the two nodes decides for the
+/// connections that it opens. A cut in one direction stops TCP in both, so both find a detour.
+///
+/// A detour has one helper, so two nodes without a common neighbour stay cut off. When the helper stops, even gracefully, they
+/// pause as after a cut. A path that answers pings and loses long packets is not recognised as cut.
 public struct DetourChoice: Sendable {
   public enum Way: Hashable, Sendable {
     case direct

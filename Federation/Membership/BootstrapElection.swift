@@ -1,10 +1,24 @@
 public import Base
 
 /// Decides which of several nodes without a cluster bootstraps one. Each node polls all that it can find, round after round.
-/// docs/internals/bootstrap.md has the argument for these guarantees:
+/// The election has two guarantees:
 ///
 /// - Of `expected` nodes at most one bootstraps, and none while another has a cluster, whichever disks are lost.
 /// - Of fewer than twice as many at most one bootstraps, as long as they keep their disks.
+///
+/// They follow from four rules:
+///
+/// 1. A node joins a cluster that it finds, and shows no ballot meanwhile.
+/// 2. When `expected` nodes show ballots, itself included, it votes for the lowest id.
+/// 3. It moves its vote to a lower id only if its candidate is itself, or has voted for another.
+/// 4. It bootstraps when the same `expected` processes have voted for it in two rounds in a row.
+///
+/// With exactly `expected` nodes, every vote goes to the lowest of all ids. A process never leaves a cluster, so between the
+/// two rounds there was an instant at which no node had one. With fewer than twice as many, any two sets of voters share a
+/// node, whose vote never moves, as a candidate that bootstraps has not withdrawn.
+///
+/// So `expected` must be the number of all nodes. A majority would not do: two of three nodes with empty volumes would
+/// bootstrap beside the third. If a candidate is lost for good, its voters wait for `posthouse cluster init`.
 public struct BootstrapElection: Sendable {
   /// The answer of a node that has no cluster and is not joining one.
   public struct Ballot: Sendable, Equatable {

@@ -5,6 +5,11 @@ public import Base
 /// A node counts the changes of each topic that others poll, and its answers to replication heartbeats and to pings carry the
 /// counters. A poll is skipped while it would repeat a completed one: the same request, the same counter, and answers without a
 /// gap since. Whenever that is not known, as with an older or a silent node, the poll is made.
+///
+/// A node is *far* if it names another region and the profile is `wan`. A near follower that gets writes is polled at the full
+/// pace, as only far owners get the counters with every answer. The first change after an idle period is polled up to 2 s later
+/// than at the full pace. Revocations, admin tokens, policies, signing keys and maps are also pushed at once; limits and stored
+/// bytes are not.
 public struct PeerNews: Sendable {
   /// The time for which an answer speaks for a far node: one and a half of the longest heartbeat interval.
   public static let life = Interval.seconds(2)

@@ -1,7 +1,7 @@
 public import Base
 public import Ring
 
-/// Chooses the node that borrows an owner's lendable slots, and the time to reclaim them (docs/internals/switchover.md).
+/// Chooses the node that borrows an owner's lendable slots, and the time to reclaim them.
 public struct Borrowers: Sendable {
   public enum Step: Equatable, Sendable {
     case lend([UInt16], to: NodeID)

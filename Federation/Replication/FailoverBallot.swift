@@ -28,6 +28,10 @@ public struct FailoverVote: Hashable, Sendable {
 }
 
 /// Collects the followers' votes for the `SlotElection` of each slot of a silent owner, and picks one of equal winners.
+///
+/// Under load only one follower has the last change, and so the highest rank. That follower may get all slots. A slot whose
+/// voters have no in-sync mark waits for its owner. That lasts about half a second after a failover, after a hand-over that has
+/// copied the slot, and after a plan has changed its followers.
 public struct FailoverBallot: Sendable {
   public let owner: NodeID
   /// The slots to decide, ascending.

@@ -5,6 +5,9 @@ import Ring
 ///
 /// An in-sync mark holds only while the followers stay the same. That they are the same *again* is not enough: in between, the
 /// owner may have acknowledged alone, or with another node. So a version that this process has missed ends all earlier marks.
+///
+/// A mark still outlives a change of followers that is taken back if the followers run version 0.2.0, or if only a lost disk
+/// knew of the change.
 struct FollowerHistory: Sendable {
   private var last: RingMap?
   /// By slot, a version from 1 to that of `last`.

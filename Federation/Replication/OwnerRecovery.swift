@@ -17,6 +17,12 @@ public struct ReplicaTestimony: Equatable, Sendable {
 
 /// Collects the votes for the `SlotElection` that each slot of a node needs after its start. Until then the slot is *held*: it
 /// commits nothing, and is not replicated or moved.
+///
+/// An owner that wins cleanly changes no map, and its new run outranks all earlier ones. Any other result takes one write of
+/// the map, and so waits for the metadata store, also in a region that is cut off from it.
+///
+/// Without a quorum, or beside a node of version 0.2.0, an owner that wins uncleanly raises its base without the map. A later
+/// election that hears no node which knows that base can choose it again.
 public struct OwnerRecovery: Sendable {
   public enum Verdict: Hashable, Sendable {
     /// This node has won cleanly.

@@ -2,6 +2,9 @@ public import Base
 public import Ring
 
 /// Tells which owners have fallen silent, and when to try a failover. Time decides only when to try: safety rests on the votes.
+///
+/// Membership plays no part: its suspicion takes seconds, and misses a node that runs but serves nothing. A silence counts from
+/// the last heartbeat, so with the default of 4 s between regions, a cut of 2.7 s can make an idle owner's slots fail over.
 public struct OwnerWatch: Sendable {
   private struct Owner {
     /// The owner's silence counts from here.

@@ -2,6 +2,8 @@ public import Base
 public import Ring
 
 /// A follower's record of its replica of one slot. All but `run` and `claimedEpoch` is persisted with the replica's rows.
+///
+/// A replica serves no agent, and no account is loaded from it. Lists and `channel verify` skip it.
 public struct Replica: Equatable, Sendable {
   public enum State: UInt8, Sendable {
     /// Rows are missing: the replica cannot be served.

@@ -6,6 +6,10 @@ public import Ring
 ///
 /// The host hands in every write of the log in order, calls `advance` after a batch of inputs and at `wake`, and carries out
 /// `effects`.
+///
+/// A write leaves for the followers while it is synced here. No follower counts for a write that was never handed in, as can
+/// happen while a node stops. An owner that acknowledges without a quorum revokes its in-sync marks, but can do so only at the
+/// followers that it reaches. If it dies before the others return, they fail over without its latest writes.
 public struct ReplicaLeader: Sendable {
   /// The replication that a map asks of this node.
   public struct Plan: Sendable {

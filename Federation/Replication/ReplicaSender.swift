@@ -7,6 +7,10 @@ public import Ring
 /// A slot is copied while it changes. Its log is sent first, by index, as records never change. For the rest the slot's changes
 /// are held from a moment on, and everything that is read after that moment goes out in front of them. To make a change once
 /// more does no harm, so the replica is exact when the held changes have been made.
+///
+/// A claim's answer has the end of the follower's log, with a hash of its last entry. If this disk has the same entry,
+/// replication resumes there, and otherwise the replica is rebuilt. The rows beside the log are replaced in one write up to
+/// `Limits.replicationRequestBytes`. With more, losing this disk between two requests can leave no usable replica.
 public struct ReplicaSender: Sendable {
   enum Phase: Equatable {
     /// To be claimed, not before this time.

@@ -1,4 +1,9 @@
 /// The evidence that a disk has forgotten nothing of a slot, from the weakest to the strongest. The raw values are stored.
+///
+/// A snapshot of the volume goes unnoticed if no running witness remembers a later write, no voter contradicts it, and it looks
+/// trustworthy. That is a snapshot of a stopped node, or one that keeps the files' identity, as block devices do; under
+/// `written` the latter only within one boot. Messages whose only other replica is down, or answers too late, are then lost
+/// silently. Before 0.5.0, `synced` assumes that every node syncs.
 public enum ReplicaTrust: UInt8, Comparable, CaseIterable, Sendable {
   /// The rows come from a backup.
   case restored = 1

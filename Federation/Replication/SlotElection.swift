@@ -1,9 +1,26 @@
 public import Base
 
-/// The one rule that picks a slot's owner, after any fault (docs/internals/recovery.md).
+/// The one rule that picks a slot's owner, after any fault (docs/internals/replication.md).
 ///
 /// An acknowledgement rests on the owner and on half of its followers, rounded up. If the trustworthy voters meet every such
 /// quorum, one of them has each acknowledged change, and so has the voter of the highest rank.
+///
+/// With three replicas, the first line that fits applies. The time for further answers is 5 s.
+///
+///     both followers, trustworthy, with an in-sync mark                  clean
+///     an intact owner and one follower                                   clean
+///     a synced owner and both followers, or one when overdue             clean
+///     any other owner and both followers, or one when overdue            unclean
+///     both followers, at least unproven, with a mark, when overdue       unclean
+///     any voters, with `--allow-loss`                                    unclean
+///     any other voters                                                   the slot waits
+///
+/// An owner that acknowledges alone wins cleanly if no replica is newer, and it is trustworthy, or is unproven and has heard
+/// all followers. An untrustworthy replica keeps its rank and may win, but proves nothing.
+///
+/// An owner whose disk becomes untrustworthy before its first in-sync mark, or before the mark that follows a change of its
+/// followers, has an unclean election even beside intact followers. If a whole quorum is lost, a late replica may win and show
+/// a message that was never acknowledged, at a sequence that another one had. That loss is reported.
 public struct SlotElection: Sendable {
   /// A node's answer about its rows of the slot.
   public struct Voter: Hashable, Sendable {

@@ -1,10 +1,19 @@
 import Base
 import Ring
 
-/// The steps that wait for one follower (docs/internals/slow-replication.md).
+/// The steps that wait for one follower.
 ///
 /// Steps join the *ordered stream* at once while it has less than the link's window. Beyond that, their rows travel as parcels,
 /// and they wait in their slot's *backlog* until these have arrived. So slots pass each other, and each keeps its own order.
+///
+/// Quorums and ranks belong to single slots, so a failover stays safe under three rules:
+///
+/// - A slot's steps keep their order, and its part of a write is one step.
+/// - A follower counts for a slot only up to the position before that slot's first unconfirmed write.
+/// - No step that changes a slot has a position beyond a write in that slot's backlog, as the position becomes the rank.
+///
+/// When a fast link suddenly slows down, other writes wait once for the bytes that are already in the stream. A follower of
+/// version 0.3.0 accepts no parcels, and reports no progress.
 struct StepQueue: Sendable {
   private struct Entry {
     let step: ReplicaStep

@@ -1,6 +1,10 @@
 /// How many replicas of one slot each region and each zone may hold: as few as the nodes allow, regions first.
 ///
 /// Zones nest in regions, so the limits form a laminar matroid: any replicas within them can be completed to a full set.
+///
+/// With two regions, every slot has a replica in both. With more, a region holds one replica of three, or at most two of five,
+/// if the other regions have enough nodes. So with three regions and three replicas, a region's only node holds every slot.
+/// Nodes without a region count as one more region.
 struct FailureDomains {
   /// The index of each node's zone, and of each zone's region.
   let zoneOfNode: [Int]

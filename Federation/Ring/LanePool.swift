@@ -11,6 +11,13 @@ extension Limits {
 /// The slots that hold the lanes of one region. They never change, as the ids of the lanes' logs name them.
 ///
 /// A pool is stored as a binding under a reserved name.
+///
+/// That name is `0-lanes-HASH-private`, where HASH is the first half of the SHA-256 of the region's name. A shared pool lacks
+/// `-private`, and a closed pool has the further suffix `-closed`.
+///
+/// A cluster of version 0.4 or later gets its first pools when a node joins or `ring apply` runs, and every later plan adds
+/// those of new regions. The slots of a closed pool are placed like any others. After a shared pool, the region's lanes are
+/// named `REGION~2`. A region whose own name ends in `~2`, or would exceed 63 bytes with it, uses the main queues instead.
 struct LanePool: Hashable, Sendable {
   let region: String
   let channels: ChannelSlots

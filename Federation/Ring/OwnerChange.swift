@@ -20,6 +20,9 @@ public enum OwnerChange: Hashable, Sendable {
   }
 
   /// The increment of the slot's epoch, by which version 0.2.0 tells the causes apart.
+  ///
+  /// Where a change has no record, later versions rely on the increment too. Several changes that add up to three can then look
+  /// like one clean election.
   public var epochIncrement: UInt64 {
     switch self {
     case .firstOwner, .handOver: 1

@@ -5,6 +5,19 @@ internal import Json
 /// A manifest lists a backup's files. A node's manifest lists its data, and a cluster's lists the manifests of its nodes.
 ///
 /// The encoding is JSON. The last member, `sha256`, is the digest of all bytes before the comma that precedes it.
+///
+/// The other members are:
+///
+///     format          1, or 2 if the files are encrypted
+///     taken_unix_ns   the backup's time
+///     cluster, node   the names of the cluster and of the files' node; `node` is null in a cluster's manifest
+///     nodes           name, id, address and version of each node; the version is null for a node that was left out
+///     files           path, bytes and sha256 of each file
+///
+/// `recovery_key`, `damaged_file` and a node's `lost_slots` are present only where they apply.
+///
+/// A name in a path has letters, digits, `.`, `-` and `_`. A restore refuses links, and ignores files that are not listed. The
+/// manifest is not signed, so it reveals damage but not a forgery.
 package struct BackupManifest: Sendable, Equatable {
   package struct File: Sendable, Equatable {
     /// The path is relative to the manifest, and passes `BackupManifest.isSafe`.

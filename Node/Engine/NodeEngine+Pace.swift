@@ -1,6 +1,9 @@
 public import Base
 
-/// The pace of replication that delays none of a slot's other writes (docs/internals/slow-replication.md).
+/// The pace of replication that delays none of a slot's other writes.
+///
+/// A sender goes at the pace of the slowest working follower, so that either follower can complete a quorum at once.
+/// Unacknowledged messages of all tenants share 64 MiB on each loop, and beyond that every publisher there is paused.
 public struct LinkPace: Equatable, Sendable {
   /// The bytes of one writer that may be uncommitted; nil: any number.
   public let window: Int?

@@ -5,6 +5,14 @@ public import Engine
 /// A request or answer of one node to another over their link. Sessions are named as the node calls
 /// them that has them; channels by a number that the node with the sessions gave them (`channel`),
 /// so that no name is sent twice.
+///
+/// Mail crosses one link at most: a node answers `notOwner` instead of forwarding, and the sender waits for that map. Both ends
+/// use the highest version that they share. If the owner's is below `groupVersion`, the session's node refuses requests about
+/// MLS groups with `unavailable`.
+///
+/// When a link has lost its state, the owner closes that peer's proxy sessions. The peer subscribes again behind the last
+/// sequence that it has received, and repeats its unanswered publishes. Requests that are unsafe to repeat fail with
+/// `unavailable`. A freed channel number is reused only after all other free numbers, when no mail with it is in flight.
 public enum LinkMail: Sendable {
   // To the owner of a channel.
   /// A session that will use channels there.

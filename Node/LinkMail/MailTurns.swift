@@ -3,6 +3,10 @@ internal import Engine
 
 /// The mail that waits for a slow link. Tenants take turns, and so do the independent mails of a tenant. A large mail leaves in
 /// parts, between which others pass. Mails that share a session or a channel keep their order, as does all mail of SLIM.
+///
+/// A link delivers numbered mail in order, so mail gets its number only when it leaves here. A connection with a short round
+/// trip counts as fast until it has been saturated once, and mail that was numbered by then is not overtaken. When more than 32
+/// MiB wait, the excess is numbered at once. A node of 0.3.0 gets each mail whole.
 public struct MailTurns {
   /// The bytes of a part, and of a tenant's turn: 65 ms at 1 Mbit/s.
   public static let partBytes: Int = 8 << 10

@@ -3,6 +3,8 @@ public import Engine
 
 /// The owner's side: sessions of other nodes, each under an id of this node's own, so that the engine knows no difference.
 /// Never copied: a look at one that a class holds would copy all of it.
+///
+/// A proxy has its own cursor and credit, and costs a few hundred bytes for each channel that it uses.
 public struct NearProxies: ~Copyable, Sendable {
   /// The node and session that a proxy stands for.
   public struct Origin: Sendable, Equatable {

@@ -2,6 +2,16 @@ package import Base
 internal import Digest
 
 /// The text that lets one machine join: the address and the key of the node that made it, the CA's pin, and a secret.
+///
+/// It is `phjoin1_`, followed by these bytes in base32:
+///
+///     32   the SHA-256 of the node's SubjectPublicKeyInfo
+///     32   the SHA-256 of the CA's certificate
+///     16   a random secret
+///     any  the node's cluster address, as HOST:PORT
+///     4    the beginning of the SHA-256 of all bytes before, which detects typing errors
+///
+/// The node's key is pinned because the CA alone would not do: an evicted node has the CA's key.
 package struct JoinToken: Sendable, Equatable {
   package static let prefix: String = "phjoin1_"
   package static let secretBytes: Int = 16

@@ -1,4 +1,11 @@
-/// The timeouts of which a failover consists, and the lease that outlasts them (docs/internals/failover.md).
+/// The timeouts of which a failover consists, and the lease that outlasts them.
+///
+/// A worker cannot renew a lease while its queue has no owner, and stops the handler when the lease ends. With the profile
+/// `wan` the parts add up to a lease of 20 s, which is the default of main queues in a cluster of several named regions. Lanes,
+/// clusters of one region, and workers and nodes of 0.3.0 keep 10 s, which bridges at least 7 s.
+///
+/// Other timers need no allowance: the new owner starts leases when its load ends, and a worker keeps a result until an owner
+/// confirms it. A call's deadline and attempt timeout keep running.
 package struct FailoverTimes {
   /// The rounds of an election in etcd that a lease allows for: two split votes, and the one that succeeds.
   private static let electionRounds: Int64 = 3

@@ -3,6 +3,10 @@ import Backups
 package import NodeCore
 
 /// The table has the snapshots that operators are downloading from this node. Any thread may use it.
+///
+/// A snapshot is a folder of hard links, `.snapshot-ID` in the data directory. It is removed once it has been read, when its
+/// lease ends (twice the command's `--timeout`, at most 10 minutes), and when the store closes or opens. The audit log gets
+/// `backup.download` with the outcome `begun`, `done` or `expired`.
 package final class BackupSnapshots: Sendable {
   private struct Snapshot: Sendable {
     let actor: String

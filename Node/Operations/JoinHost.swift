@@ -11,6 +11,14 @@ import Membership
 import NodeCore
 
 /// Makes the join tokens of a managed node, and admits the machines that present them. All work runs on the cluster's loop.
+///
+/// The machine calls `Join` twice: as a trial that consumes nothing, after which it checks its settings and ports, and then for
+/// the roster. Whoever reaches the cluster port can occupy the connections without a certificate, and so delay joins. Two nodes
+/// that cannot reach each other may admit one name twice. The ring takes only the first, and the other must be evicted by its
+/// id.
+///
+/// The file `certificates/join-tokens` has the SHA-256 of each secret. It is neither replicated nor backed up, and damage makes
+/// all its tokens invalid. A snapshot of the volume has the tokens that were open at its time, until they expire.
 package final class JoinHost: @unchecked Sendable {
   /// Strangers can connect, so their connections are few and short, and their requests are small.
   private static let bounds: GrpcServer.SessionBounds = GrpcServer.SessionBounds(

@@ -4,6 +4,13 @@ import ManagedTls
 import NodeCore
 
 /// The join tokens that this node has made, and the decision whom they admit. The ledger does no I/O.
+///
+/// A request consumes a token by a *claim*: the SHA-256 of the key's fingerprint and a proof, which is the HMAC-SHA-256 of the
+/// secret under the machine's private key file. So an interrupted join can be repeated until the token expires, but not by
+/// somebody who knows only the used token and the public key.
+///
+/// A token records the roster's CA, its number of evictions and the operator's admin token, and is refused once one of them is
+/// outdated. A token from `--replace` also records the key that it replaces, so it cannot replace that key's successor.
 struct JoinLedger {
   /// The oldest token that has expired or was revoked makes way for a new one. Without such a token, the new one is refused.
   static let capacity: Int = 256

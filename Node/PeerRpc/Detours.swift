@@ -14,6 +14,12 @@ package struct Detour: Sendable {
 
 /// Pings every peer, finds detours to the peers that only a third node reaches, and carries other nodes' detours. TLS runs from
 /// end to end inside a detour, so a helper can neither read nor forge. Has a loop of its own: planning a ring delays no ping.
+///
+/// A helper serves only nodes of the cluster, and connects only to their known addresses. A local process that finds a detour's
+/// port meets the peer's TLS, as it would directly. The helper may be in another region than a bound tenant, but stores
+/// nothing. Nodes of a release without detours answer pings, and neither take nor carry any.
+///
+/// Pings grow with the square of the nodes: each of 50 nodes sends up to 245 a second.
 package final class Detours: @unchecked Sendable {
   private static let method = ClusterCalls.prefix + "Detour"
   private static let targetField = "posthouse-node"

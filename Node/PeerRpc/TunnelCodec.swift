@@ -1,9 +1,13 @@
 import Zstd
 
-/// Turns a tunnel's bytes into messages and back, and compresses large reads if both ends agree (docs/internals/etcd.md).
+/// Turns a tunnel's bytes into messages and back, and compresses large reads if both ends agree.
 ///
 /// Empty messages are the only signals, because version 0.3.0 ignores them. An end's first one offers compression, and each
 /// later one says that the next message is compressed.
+///
+/// A map differs little from the one before it, so Zstandard shrinks Raft's log to a few percent. That matters for a member
+/// that has fallen behind, to which the leader sends up to 1 MB of entries again at every heartbeat. Uncompressed, those fill a
+/// lossy link for minutes, and no change commits that needs the member's vote.
 final class TunnelCodec {
   typealias Sink = (UnsafeRawBufferPointer) -> Void
 

@@ -5,6 +5,13 @@ import Ownership
 import Queue
 
 /// The part of a `HostedQueue` that only a lane has: it follows the main queue and the ring.
+///
+/// The lane's log, `tenant//skill/region`, counts as its tenant's stored bytes, and is listed, backed up and erased like a
+/// channel. A lane beyond the tenant's share of memory answers `not_found`, and its callers use the main queue. A worker's
+/// distance is 100 ms until a round trip to its region has been measured.
+///
+/// A node of 0.2.0 replicates and lists that log, but cannot load or delete it. A tenant's erasure there stays pending if the
+/// log has other replicas, and otherwise finishes without it. After the next upgrade, `posthouse queue delete` erases the lane.
 final class HostedLane {
   /// The shard outlives its queues.
   @safe private unowned(unsafe) let shard: Shard
@@ -73,6 +80,9 @@ final class HostedLane {
   }
 
   /// Gives the engine the round trips that membership publishes each second. Requests cause this, so an idle lane needs no timer.
+  ///
+  /// The last two pings of each node count. With the profile `wan`, a lane therefore follows a longer way within about 30 s
+  /// among three nodes, and 2 minutes among nine.
   func followDistances() {
     guard now.monotonic >= nextDistanceUpdate else { return }
     nextDistanceUpdate = now.monotonic + .seconds(1)

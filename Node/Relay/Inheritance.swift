@@ -5,6 +5,11 @@ public import Settings
 
 /// Listening sockets that a node got instead of binding them: from a supervisor, or from the node that ran
 /// before. Connections wait in their backlog until it accepts, so that none is refused.
+///
+/// Binding new sockets with SO_REUSEPORT would not do, because the kernel resets the connections in the backlog of a socket
+/// that closes. UDP sockets are inherited too, and datagrams wait in their buffers. A predecessor passes the descriptors by
+/// SCM_RIGHTS, and a supervisor by LISTEN_FDS. The admin socket is not inherited: the successor binds a new one beside it, and
+/// renames that into place.
 public struct Inheritance: Sendable {
   /// By the name of the setting they stand for.
   var sockets: [String: ListenSocket] = [:]
@@ -173,6 +178,10 @@ extension NodeSettings {
 
 /// The lines of a takeover, over the admin socket: hello, the offer with the sockets, take, taken.
 /// Their first byte is not that of HTTP/2, which the socket speaks otherwise.
+///
+/// The successor sends `takeover 1`; the socket's permissions decide who may. It then checks the offer while the running node
+/// serves as usual. Its `take` is the point of no return: if the successor dies afterwards, no process serves until a
+/// supervisor starts another.
 enum HotRestartLines {
   static let hello = "takeover 1"
   static let take = "take"

@@ -119,6 +119,13 @@ extension NodeHost {
 
   /// Agents' streams end at once and in good order, but for those of SLIM apps: they go on until the other
   /// node accepts. What else is under way gets its time.
+  ///
+  /// A SLIM app reconnects within milliseconds if its stream closes with OK and the port is open, but many give up at a closed
+  /// port. So without a successor, streams close with UNAVAILABLE. Until the successor serves, SLIM messages are relayed but
+  /// not archived. A call that crosses the GOAWAY gets REFUSED_STREAM, which gRPC clients retry by themselves.
+  ///
+  /// Connections of libp2p peers cannot be handed over, as their Noise and TLS keys are in this process. They stay open until
+  /// the successor serves, and the peers then make new reservations there, under the same peer id.
   private func handOffAndDrain(_ order: DrainOrder) {
     let servers = listeners.grpcServers
     if order.reason == .successor { listeners.adminListener?.leavePath() }

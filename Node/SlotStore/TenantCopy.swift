@@ -10,6 +10,10 @@ import Token
 /// The copy has *rounds*. Each copies the records that are new since the round before. A *final* round, during which the tenant
 /// is frozen, also replaces all other rows. The substitute must take every page, in order. Each function that takes a store
 /// blocks on the disk.
+///
+/// A channel's id gets the substitute's bits. Its records keep their sequences, and get new checksums and a new hash chain;
+/// damage is copied as it is. Grants, invites and revocation logs keep naming the channel by its first id, so no right is
+/// rewritten.
 package struct TenantCopy: Sendable {
   /// The substitute as its owner found it when the copy began.
   package struct Target: Sendable {

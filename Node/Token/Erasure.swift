@@ -5,6 +5,8 @@ public import Base
 /// A pending row can come back after the name was given to a later tenant: from a backup, or from a stale replica. So the
 /// row bounds what it may erase. Invariant: the erasure is done only after every node's clock has passed the cutoff, so all
 /// messages of a later tenant are newer than the cutoff of any row of this one.
+///
+/// This assumes that no clock is set back across the cutoff.
 public enum Erasure: Equatable, Sendable {
   /// Channels may remain, and may be a later tenant's: an operator decides.
   case retained

@@ -1,6 +1,9 @@
 public import Base
 
 /// What an API key for one agent is limited to, and so are its JWTs and the keys that it makes.
+///
+/// The binding is enforced where a call or stream arrives; a channel's owner sees only the tenant. Version 0.1.0 fails closed:
+/// a bound key's row has another version, its JWT another issuer, and its proof another mark.
 public struct KeyBinding: Hashable, Sendable {
   /// What a caller wants to do with a channel.
   public enum Right: Sendable {

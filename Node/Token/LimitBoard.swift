@@ -45,6 +45,10 @@ public struct RevisionedTable<Value: Equatable & Sendable>: Sendable {
 
 /// The reports of all nodes on their tenants' limits, stored bytes and skills, by the hash of the org. From them each node
 /// decides by itself which tenants are full, and which retention applies.
+///
+/// The hash is used because a SLIM name has nothing else of its org. A node never drops a message because its information is
+/// incomplete: a tenant's retention only tightens the node's, and expires with its owner's silence. Limits of stored bytes
+/// stay.
 public struct LimitBoard: Sendable {
   /// A node's retention rules expire when it has been silent for this long: an operator may have relaxed them.
   public static let retentionLife = Interval.seconds(10)

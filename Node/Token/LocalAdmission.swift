@@ -4,6 +4,10 @@ public import Base
 ///
 /// A log lists what has ended, not what exists, and an owner drops old revoked keys. So the logs speak only for a key that was
 /// active during this run of the node: its token was issued since the start, or its owner has confirmed it.
+///
+/// The owner is still asked, and its refusal closes the stream. So a key that a restore has lost, or whose revocation has not
+/// arrived, works for one round trip, or until a partition heals. During a partition only each key's budget of streams applies,
+/// and quotas stay as they were.
 public struct LocalAdmission: Sendable {
   /// The time that a slot's new owner gets to list the slot's revocations in its log.
   public static let arrival = Interval.seconds(3)

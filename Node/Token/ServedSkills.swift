@@ -1,6 +1,9 @@
 public import Base
 
 /// The skills of its tenant that an API key may serve and export. A key without such a list is limited only by its binding.
+///
+/// The list has its own row behind the key's, and travels in the JWT's claim `serve`. A node of 0.3.0 ignores both, and accepts
+/// the key. The node at which a worker's stream enters checks the claim, and the tenant's node checks an export.
 public struct ServedSkills: Hashable, Sendable {
   /// Bytes of the list and the key's binding together, so that a JWT stays under `Limits.jwtBytes`; more: `too_large`.
   static let bytes = 2_304

@@ -9,6 +9,8 @@ public struct RetentionRule: Hashable, Sendable {
 }
 
 /// A tenant's limits besides its daily quota. 0: no limit.
+///
+/// They have their own row behind the tenant's, which older nodes move and replicate without reading it.
 public struct TenantLimits: Hashable, Sendable {
   /// Channels of one tenant with a retention of their own: all are in one row, which every node reads. More are refused.
   public static let mostChannels = 256

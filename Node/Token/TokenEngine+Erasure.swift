@@ -30,6 +30,10 @@ extension TokenEngine {
   }
 
   /// Ends the erasure, or moves its cutoff. No mutations: another pass follows.
+  ///
+  /// Another pass follows if the nodes' maps differed, a clock has not passed the cutoff, or channels up to the cutoff were
+  /// found. Newer channels move the cutoff only while the deletion `isFirstHand`, and are otherwise `retained`. A pass that
+  /// finds nothing frees the name.
   mutating func judge(_ pass: ErasurePass, of tenant: TenantID) -> Change {
     var change = Change(mutations: [])
     guard var record = accounts[tenant]?.record, record.erasure == .pending(cutoff: pass.cutoff),

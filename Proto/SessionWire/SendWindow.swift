@@ -4,6 +4,8 @@ import Base
 ///
 /// The window follows the delay, as in TCP Vegas: it aims at the bytes that the path delivers in its shortest round trip and
 /// `slack`. Only a frame with a transfer number is acknowledged, and its ACK also covers the frames before it.
+///
+/// The wait for a lost packet looks like queueing, so one agent uses only a part of a lossy link.
 struct SendWindow {
   /// A frame that awaits its ACK.
   private struct Mark {

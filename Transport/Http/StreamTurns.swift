@@ -1,5 +1,7 @@
 /// Gives each share of a slow connection the same bytes in a round, however many streams it has. The streams of a share take
 /// turns.
+///
+/// A share is a tenant, and all tenants of one peer cluster count as one.
 package struct StreamTurns {
   /// A stream with no more queued bytes, such as a heartbeat or a renewal, needs no turn.
   private static let smallBytes: Int = 1 << 10

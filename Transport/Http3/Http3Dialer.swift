@@ -6,6 +6,9 @@ internal import Quic
 ///
 /// Each connection has a UDP socket that is bound to no address, so the connection follows this machine to another network.
 /// The addresses of a name race, and the first to complete its handshake carries the session.
+///
+/// The client sends a packet when the machine's addresses or routes change. When a NAT moves a client that only reads,
+/// deliveries wait for its next PING.
 public struct Http3Dialer: HttpDialer {
   private let trust: QuicCertificate
   private let serverName: String?

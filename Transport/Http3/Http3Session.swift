@@ -4,6 +4,9 @@ internal import Loop
 internal import Quic
 
 /// An HTTP/3 session (RFC 9114), server or client, over one QUIC connection: its output and its life cycle.
+///
+/// nghttp3 does only QPACK. The frames are read and written here, so that a malformed request costs its stream and not the
+/// connection. There is no server push and there are no priorities.
 final class Http3Session: HttpSession {
   /// nil while a client's addresses race, and once the session is over.
   private(set) var quic: QuicConnection?

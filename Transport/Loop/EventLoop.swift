@@ -187,6 +187,8 @@ public final class EventLoop: @unchecked Sendable {
 
   /// Continues the loop on a new thread if its own is in the work of `runAfterTurn`; the old thread exits after that work. Go's
   /// scheduler treats a slow system call the same way. Does nothing if no thread can be started. From any thread.
+  ///
+  /// For this reason, code on a loop must keep no thread-local state from one turn to the next.
   public func replaceBlockedThread() {
     if absentThreadID.load(ordering: .relaxed) == 0 { return }
     try? startThread { argument in

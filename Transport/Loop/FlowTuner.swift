@@ -2,6 +2,10 @@ internal import Base
 internal import CSys
 
 /// Applies a `FlowGauge` to the socket of a connection between nodes.
+///
+/// It limits the kernel's unsent bytes (`TCP_NOTSENT_LOWAT`) and the connection's own output. A connection is *slow* while that
+/// limit is under 256 KiB, and a far one begins as slow. A proxy or a detour hides the path from TCP: its buffers delay all
+/// tenants of a connection, and its loss is not seen.
 final class FlowTuner {
   /// From this round trip on, a connection asks for BBR. CUBIC takes every loss for congestion: at 0.5 % and 200 ms it carries
   /// about 1 Mbit/s of any link.

@@ -4,6 +4,9 @@ internal import Report
 public import Synchronization
 
 /// A listening socket. Accepts on its owner's loop and hands connections round to `loops`.
+///
+/// One loop accepts, so an inherited socket serves any number of loops. Closing a socket that another process shares does not
+/// remove it from an epoll set, so the listener removes it explicitly.
 public final class Listener: EventSource, @unchecked Sendable {
   /// Makes the driver of a new connection, and its TLS; on the loop the connection will live on.
   public typealias Maker = @Sendable (EventLoop, PeerAddress) -> (ConnectionDriver, Wire?)

@@ -2,6 +2,11 @@ package import Base
 
 /// Judges by the lateness of its timers whether a loop lacks processor time, like the local health multiplier of Lifeguard
 /// (Dadgar, Phillips and Currey, 2018). One stall does not count, however long it is.
+///
+/// The factor multiplies `cluster.failover_after`, the pauses between elections, the wait before promises are reopened, and the
+/// deadlines of repeated calls and of requests to etcd. So a node that dies in a starved cluster fails over up to four times
+/// later. The timeouts of etcd's own elections do not grow. HTTP/2's keepalive and a link's silence still close the connections
+/// of a node that is stopped for 8 s.
 package struct Slowness {
   /// A period is late if timers were overdue for a third of it.
   private static let period: Interval = .seconds(1)

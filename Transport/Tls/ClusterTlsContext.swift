@@ -10,6 +10,9 @@ internal import Report
 /// count. A certificate names its node, which `Connection.peerNode` tells once the handshake is done. Host names are not looked
 /// at: nodes move. There are no tickets, so every connection shows its certificate anew. ALPN is h2.
 /// Safe from any thread.
+///
+/// The key exchange follows the system's OpenSSL configuration. With OpenSSL 3.0, P-384 costs about 30 times as much as X25519,
+/// which matters on a node that lacks processor time.
 public final class ClusterTlsContext: Sendable {
   /// PEM files. `caFile` may hold several authorities: the old and the new one while they change.
   public struct Files: Sendable {

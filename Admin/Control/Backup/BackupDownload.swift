@@ -11,6 +11,13 @@ internal import Settings
 ///
 /// All nodes must have one revision of the map from before the first snapshot until after their own. Each slot
 /// then had one owner throughout, and that owner's snapshot has all that the slot had acknowledged.
+///
+/// The snapshots are not simultaneous, so a write from that interval may be missing although a later one in another slot is
+/// present. Slots may move again while the files are read. The nodes record the backup only once it is verified and renamed,
+/// and an interrupted download starts again.
+///
+/// In a managed cluster, each node's folder gets a new key and a roster that alone admits these keys. So restored nodes link
+/// neither to the running cluster nor to nodes from another backup.
 final class BackupDownload {
   struct Part {
     var node: BackupManifest.Node

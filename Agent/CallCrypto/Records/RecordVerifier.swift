@@ -5,6 +5,8 @@ import Credentials
 import SkillRecords
 
 /// Turns the relay's entries into results, with the trust that a call of each skill would have. It stores nothing.
+///
+/// A record has no sequence number, because the rollback of a deployment must be able to restore an earlier one.
 package struct RecordVerifier {
   package let trust: SkillTrust
   /// nil: the relay is in open mode.

@@ -6,6 +6,10 @@ package import Credentials
 package import MLSCrypto
 
 /// A worker's secrets of one skill: unwraps the keys of its queues, decides when a new one is due, and makes it.
+///
+/// The order of generations and credentials is total, so the workers of a rolling deployment converge on one key. An imported
+/// skill secret takes the place of generation 1, so agents with and without the credential work together until the first
+/// rotation.
 package final class QueueKeyring {
   package struct UnwrappedKey {
     package let pair: KeyPair

@@ -19,6 +19,9 @@ enum AdminTokenLimits {
 }
 
 /// The admin tokens that a cluster's evictions revoke.
+///
+/// An entry names its token's node, and a dropped signing key still verifies listed tokens. Tokens of version 0.4.0 name no
+/// node and survive, unless they have no nonce. Before its eviction, a modified node can list a token under another node's id.
 struct EvictedTokens {
   /// The ids of the evicted nodes.
   var nodeIDs: Set<String>

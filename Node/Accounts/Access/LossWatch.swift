@@ -9,6 +9,11 @@ import Token
 
 /// Applies one rule: when a slot with accounts goes on after a possible loss, the operator is warned, and the nodes are asked
 /// what was revoked. The evidence is the slot's `SlotLossRow`, which is replicated and moves with the slot. On loop 0.
+///
+/// The warning does not depend on the nodes' answers, because a revocation is acknowledged without the nodes that are down. It
+/// names the time of the slot's newest surviving tenant or API key, and lasts 30 days or until `posthouse admin confirm`. A
+/// node that has missed that command, or joins later, warns when such a slot moves to it. An owner on 0.2.0 warns only of its
+/// own restore. A rollback that recovery does not notice gives no warning.
 package final class LossWatch: @unchecked Sendable {
   private unowned let tokenHost: TokenHost
   private var node: NodeContext { tokenHost.node }

@@ -13,6 +13,10 @@ import TrustMessages
 /// its slot, which decides; any node answers any call, by asking that one. A credential goes to its
 /// own tenant's node and no further: another tenant's node gets the facts on the caller that it
 /// needs (`ProvenCaller`) in its place. Everything on loop 0.
+///
+/// No request is forwarded twice: a node that is not the owner answers with the revision of its map. While a tenant's node is
+/// down, that tenant's calls get 503, and so does an operator's list of all tenants unless it is `partial`. Open streams stay
+/// open. A new stream is accepted if its JWT was issued in the last 300 s, and otherwise gets `unavailable`.
 package final class ClusterTokens: ClusterAccounts, @unchecked Sendable {
   typealias Reply = TokenHost.Reply
   unowned let tokenHost: TokenHost

@@ -4,6 +4,10 @@ import Token
 
 /// Stores the revocations that this node has heard of, for a slot that may have lost them: one row for each
 /// key, tenant or grant. Rows stay for `Limits.endedDays`; of more than `Limits.ended`, the largest accounts lose their oldest.
+///
+/// A node that has missed a resumption, a new grant or a guest's admission remembers the earlier revocation, and a review
+/// reapplies that. A suspension that no log has listed for a minute is dropped. A node of 0.2.0 also treats a failed owner's
+/// grants as withdrawn until it reads the next owner's log.
 final class RevocationHistory: AccountsPart, @unchecked Sendable {
   /// Tenants whose end is kept here.
   private var revokedTenants: Set<TenantID> = []

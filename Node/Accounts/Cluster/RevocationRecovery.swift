@@ -9,6 +9,9 @@ import Token
 
 /// The first start on a backup. Before the node serves, it takes from the others what no slot has: the map, the highest base,
 /// signing keys, revoked admin tokens and withdrawn grants. The accounts in its slots are for `LossReviewHost`.
+///
+/// The node warns while no other has answered. It also warns if one that answers was restored or has lost its disk too, and has
+/// not read this node's revocation log since its own start.
 package final class RevocationRecovery: AccountsPart, @unchecked Sendable {
   /// On a node that was restored from a backup: the nodes that were not
   /// asked yet what ended since, and get no word of the tenants here before.

@@ -9,6 +9,9 @@ import Token
 
 /// Erases one page of a deleted tenant's channels on this node, and after the last page its usage. It deletes only the
 /// channels that the node owns; replicas follow their owners. Begins and answers on loop 0.
+///
+/// Only the owner of the tenant's slot may ask, and only for a tenant that this node knows as inactive. A channel is deleted by
+/// compare-and-delete on the hash of its last record, so a message that comes in between keeps it.
 final class ChannelEraser: Sendable {
 
   /// A channel on this node's disk.

@@ -8,6 +8,9 @@ import SlotStore
 ///
 /// `ClusterHost` owns all parts, and ends the loop before it goes. Their own references are unowned, so that a timer or a call
 /// that is left over keeps no store and no loop alive.
+///
+/// Events run at once, so a part must be consistent before it raises one. `make check` refuses a cycle of types with more than
+/// 1,500 lines, and `ops/dev/type_cycles.py Node/ControlPlane` lists the cycles.
 package class ClusterPart: @unchecked Sendable {
   unowned let local: LocalNode
   init(_ local: LocalNode) { self.local = local }

@@ -2,6 +2,9 @@ import NodeCore
 import Tls
 
 /// Shows the bytes that this node sends to each region as a metric.
+///
+/// It counts TLS records, without handshakes, TCP/IP headers and acknowledgements, which are about half of an idle cluster's
+/// bytes. Bytes on a detour count for the peer, and again for each of the two hops.
 final class RegionTraffic: Sendable {
   private struct Totals {
     /// Nodes that have left stay, so that their last bytes are counted.

@@ -6,6 +6,9 @@ import SlotStore
 
 /// An operator had this node forgotten: others have its slots, and begin them empty. From the moment it knows, it serves
 /// nothing, also after a restart, until the host of the metadata takes it in again. It goes on asking for that.
+///
+/// The node learns of it when the host refuses its `Sync`, when a member reports it as forgotten, or when members refuse its
+/// packets and the host fails to answer twice in a row. A node that reaches no other cannot learn of it, and goes on serving.
 final class Removal: ClusterPart, @unchecked Sendable {
   private unowned let metadata: MetadataState
   private unowned let members: MembershipHost

@@ -4,6 +4,13 @@ import NodeCore
 import Pipes
 
 /// Runs one member of etcd as a child process, and starts it again when it exits. Belongs to the cluster's loop.
+///
+/// The kernel kills the child when the node dies. In a hot restart, the old process kills it before it releases the data
+/// directory.
+///
+/// Elections use pre-vote and a timeout of 400 ms, or 1.5 s with the profile `wan`. etcd requires five heartbeats in a timeout,
+/// so an idle cluster cannot slow them without delaying failovers. An etcd without `--experimental-snapshot-catchup-entries`,
+/// such as 3.4, keeps 5,000 entries in memory. Most hold a whole map, so that can take some hundreds of megabytes.
 final class EtcdProcess: @unchecked Sendable {
   let member: ClusterEtcdMember
   /// The name of the member's data in the folder.

@@ -7,6 +7,13 @@ import Tls
 
 /// Makes the sockets of other nodes' etcd members appear in this node's folder. Each connection to one becomes a gRPC stream to
 /// that node's cluster port. Both ends run on a loop of their own, so that the work after a failover delays no heartbeat or vote.
+///
+/// After the loss of a region both remaining members are needed, and their vote splits if both campaign within one message's
+/// delay. At a delay of 100 ms that is rare, but at a second most votes split, and each split costs about 2 s with the profile
+/// `wan`. A tunnel from a node of 0.3.0, and a helper's part of a detour, stay on loop 0.
+///
+/// A member's sockets are `NODE-NONCE:1` for peers and `NODE-NONCE:2` for clients, so pausing a node cuts off its member.
+/// Without the tunnel, etcd would need a port and certificates of its own, and could take no detour.
 package final class EtcdTunnel: @unchecked Sendable {
   /// The SNI by which the other node moves a connection to its tunnel's loop.
   package static let serverName = "etcd"

@@ -9,6 +9,12 @@ import NodeCore
 ///
 /// The new etcd has a random id that no other node knows until the commit: one write to the old store, which names the new
 /// etcd and is that store's last. A recovery has no old store; it copies the nodes' newest state and announces the record.
+///
+/// Changes are held while the rows are copied. After a crash before the commit the old store stays in use, and after it the
+/// coordinator continues. For the few seconds until two more members are added, etcd does not survive the loss of a node.
+///
+/// If the first node starts on a copy of its directory from before the move, it uses its embedded store until it reaches
+/// another node. Other nodes accept no map from it.
 final class MetadataMove: @unchecked Sendable {
   enum Kind {
     case move

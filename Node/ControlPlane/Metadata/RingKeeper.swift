@@ -9,6 +9,10 @@ package import NodeCore
 ///
 /// The embedded store has one keeper, on its host. etcd is shared by the keepers of all nodes: each watches it, and runs a
 /// change again when another node's change came first.
+///
+/// One transaction compares and writes `ring/head`, so at most one of its hedged attempts succeeds. A change that is refused or
+/// writes nothing is confirmed by a linearizable read, so no answer rests on a stale copy. No change waits for the
+/// coordinator's lease.
 package final class RingKeeper: MetadataClient, @unchecked Sendable {
   package struct Draft {
     package var ledger = RingLedger()

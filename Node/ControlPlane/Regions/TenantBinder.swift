@@ -5,7 +5,16 @@ import NodeCore
 import PeerRpc
 import Token
 
-/// Carries out one `BindTenant` call, on the cluster's loop of a node with a keeper (docs/internals/regions.md).
+/// Carries out one `BindTenant` call, on the cluster's loop of a node with a keeper.
+///
+/// Two nodes must never store one channel under two ids, whenever they hear of the binding. So a first binding has four steps:
+///
+/// 1. Every node names the slots in which the tenant has channels. If one does not answer, nothing has changed.
+/// 2. The map gets the binding as preparing. A loop with this map refuses the tenant's channels in all other slots.
+/// 3. Every node is surveyed again, once this map is on its disk and its loops. No channel can appear after that.
+/// 4. One write makes the set final and applies the plan, if the layout's version is still that of step 2.
+///
+/// The preparing and the final map give the same ids inside the prepared slots, and only the final one serves any outside them.
 final class TenantBinder: @unchecked Sendable {
   private let local: LocalNode
   private let roster: Roster

@@ -5,6 +5,9 @@ package import NodeCore
 import PeerRpc
 
 /// Makes the changes of the map that nodes ask of a keeper: joins, and the ends of hand-overs.
+///
+/// A join changes the map and the list of nodes in one write, unless an operator has staged a change. Every slot stays with its
+/// owner until it is handed over, because even an empty slot may get a tenant at any moment.
 package final class Admission: ClusterPart, @unchecked Sendable {
   /// Joins wait for each other: each changes the plan of the next. At most one of each other node.
   private var joins: [PendingJoin] = []

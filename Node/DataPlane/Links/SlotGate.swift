@@ -7,6 +7,10 @@ import Ownership
 // shard, behind all that it sent before. So the shard knows when nothing more comes, finishes what
 // came, and is quiet. When the slot has gone, the shard tells each loop where the cursors of its
 // sessions stand, behind all that it delivered before; and the held requests follow them.
+//
+// Other nodes get `notOwner`, and retry at the new owner with the same producer numbers. A node that has refused one publish to
+// a channel refuses all later ones until the sender introduces the channel again, or publishes in flight would overtake the
+// refused one. Held publishes of a stream that has ended with a fault are dropped, as they could follow a gap.
 
 /// How a slot that came goes on: its log at `next`, its channels behind what was lost before `base` (0: nothing was).
 package struct SlotBegin: Sendable {

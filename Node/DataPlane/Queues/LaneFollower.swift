@@ -4,9 +4,12 @@ package import NodeCore
 import Ownership
 package import Queue
 
-/// Keeps the stream from a lane to its main queue open, at this node or another (docs/internals/lanes.md). On the lane's loop.
+/// Keeps the stream from a lane to its main queue open, at this node or another. On the lane's loop.
 ///
 /// It sends nothing while nothing changes. The connection's keepalive finds an owner that has restarted without closing it.
+///
+/// The owner accepts `follower` only with metadata that nodes set among themselves, so an agent cannot send it, even through an
+/// older node.
 package final class LaneFollower: ForwardedStream {
   private enum Way {
     case here(client: UInt64)

@@ -5,6 +5,9 @@ import NodeCore
 /// A `DataPlaneService/OpenChannel` stream while the node's store opens. A SLIM app that has lost its connection throws
 /// away what it publishes until it has a link again (slim-bindings 3.3.8) or raises an error (1.x), so the link comes
 /// at once. What the app sends after it waits in the connection, and is read when the store is open.
+///
+/// The Link message is answered after checking only the JWT's signature and dates. After kill -9, an app still loses what it
+/// publishes in the few milliseconds until that answer.
 package final class OpeningStream: GrpcHandler {
   private let nodeName: String
   /// The family and MAC from its Link message, once that is answered.

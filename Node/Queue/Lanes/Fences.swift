@@ -8,7 +8,16 @@ struct CallerFence {
   fileprivate var issued: QueueFence?
 }
 
-/// Issues the fences of one load of a lane, and decides which leases they allow (docs/internals/lanes.md).
+/// Issues the fences of one load of a lane, and decides which leases they allow (docs/internals/regions.md).
+///
+/// A lease is granted or extended only if the call's caller has repeated a fence that was issued in this load, is within its
+/// life, and allows a lease as long as this worker's. The caller's own lease would not do: a delayed request renews it, and a
+/// new owner lets it last in full.
+///
+/// A fence also has the end of the log and its `history`, by which a lane notices that it has lost entries. A rollback without
+/// a gap goes unnoticed if it returns to a state after the caller's last fence, or if the log grows past that fence and gets
+/// another owner before any caller has revealed the loss. A call can then repeat an attempt. It can have two holders only if
+/// the lane is back within a worker's lease.
 struct Fences {
   /// The life of a fence, unless its caller has the long lease of a large transfer. It is part of the protocol.
   private static let lifeMilliseconds: UInt64 = 6_000

@@ -4,6 +4,12 @@ public import ChannelMessages
 import Rights
 
 // A lane copies its main queue's configuration, and leases calls only under their callers' fences.
+/// The main queue alone decides on identity, keys, terms and listing. A lane that is cut off from it applies the keys and the
+/// list of callers that it has last stored. A lane keeps the newest two keys and those of its stored requests; beyond 64, the
+/// oldest key's calls fail with `call_lost`. So do all open calls when the main queue has another identity.
+///
+/// A lane is closed while the skill has a `rate` or `max_running`, while a worker below revision 2 runs, and while its main
+/// queue is on a node of 0.2.0. A dead letter from before such a limit is retried in the lane, which counts separately.
 extension QueueEngine {
   /// The host keeps a lane's stream to its main queue in this state, and gives the answers to `receiveMain`.
   public var followState: FollowState { following.state }

@@ -1,6 +1,10 @@
 import Base
 
 /// The ends of a queue's log. The engine is the log's only writer, so it knows an entry's sequence before the commit.
+///
+/// Every entry on a call repeats the call's row, which is 142 of the 229 bytes that a lone streamed part of 8 bytes takes in
+/// the node's log. Version 0.3.0 takes a call's whole state from its newest entry, so a shorter row would fail running streams
+/// in a rollback.
 struct QueueLog {
   /// The engine has given up the entries before this place.
   var start = LogPlace(sequence: 1, offset: 0)

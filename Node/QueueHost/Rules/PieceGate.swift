@@ -3,10 +3,13 @@ import Codec
 import NodeCore
 import SessionWire
 
-/// Holds pieces in front of a queue while their bytes travel to the followers (docs/internals/slow-replication.md).
+/// Holds pieces in front of a queue while their bytes travel to the followers.
 ///
 /// Every answer of a queue waits for all earlier entries, so a large entry on a slow link would hold up renewals and other
 /// calls. To a client the gate is a part of the way to the queue: requests pass pieces by the rules of `MessageOrder`.
+///
+/// The sender gets no `STORED` meanwhile, so its own window stops it. Waiting pieces count as their tenant's payloads in
+/// flight. The renewals of an agent without a session, such as one of 0.3.0, wait behind its own pieces.
 struct PieceGate {
   enum Effect: Equatable {
     case deliver(QueueRequest, from: UInt64)

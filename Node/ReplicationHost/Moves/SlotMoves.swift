@@ -12,6 +12,13 @@ import SlotStore
 ///
 /// A source pushes pages of the slot's log and rows to its target, one call at a time, at a bounded rate while the slot
 /// is served; so a target never has more of it in memory than a page. A target keeps with each page how far it came.
+///
+/// The source's intent is the row `co` of table `meta`, and the target's attempt and progress are `ct`. A restarted target
+/// resumes from there. A restarted source begins again, because its log may have other indexes. The target rebuilds the table
+/// of producers from the records, and refuses a page with a wrong checksum or with keys of another slot.
+///
+/// A slot that is reassigned by force is not handed over. Its rows stay unserved at the last owner, and the new owner continues
+/// from its own replica, or empty. A slot also starts empty if it returns to a node through a map that the node has skipped.
 package final class SlotMoves: @unchecked Sendable {
 
   /// The node holds its cluster, and that this.

@@ -6,6 +6,11 @@ import SlotStore
 /// The one place that raises the base of slots, so that no sequence means two messages after a loss.
 ///
 /// The rows are written with `finishesWork`: without them, a node with a full disk could not serve the slots or hand them on.
+///
+/// A base is a multiple of 2^40 above every base that the voters and the map know. Earlier messages stay readable, and cursors
+/// pass over the sequences between. `ChannelService.Read` reports them as `lost_from`, and agents as `messages_lost`; the
+/// protocols of Skytale and SLIM cannot. A lost message that its producer repeats is published anew. An MLS group keeps its
+/// generation, but a member that had not read a lost commit must rejoin. After the restore of an old backup, bases exceed 2^53.
 struct NewBase: Sendable {
   let slots: [UInt16]
   /// The sequence at which the slots' channels continue; 0 without slots.

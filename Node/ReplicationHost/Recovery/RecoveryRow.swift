@@ -10,6 +10,9 @@ import SlotStore
 ///
 ///     lu              `ClusterRecovery`; a directory without the row counts as stopped cleanly
 ///     lw, slot u16    `ClusterRestoredSlot`: a review that version 0.2.0 left unfinished; only read and deleted
+///
+/// A slot with a row `lw` votes with its backup's rank. It may have accepted writes since, so a newer replica requires `backup
+/// resolve`.
 package struct RecoveryRow {
   private(set) var disk = DiskRecord()
   /// The last run stopped in good order, and the directory is no backup.

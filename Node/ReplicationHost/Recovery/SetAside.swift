@@ -8,6 +8,13 @@ import SlotStore
 
 /// Takes a backup of this node before replicas with messages that their owner lacks are overwritten or deleted, and reports
 /// such backups until an operator removes them. On the cluster's loop.
+///
+/// Nothing waits for an operator. A replica is not set aside in these cases:
+///
+/// - It is newer only in its accounts, or its node runs version 0.2.0.
+/// - In a pair, the owner has trimmed its log past the replica's end without a new base.
+/// - The map has dropped the replica, and its node or the owner runs 0.3.0, or the slot first moves to the replica's node.
+/// - The election has counted as clean: a plan had replaced the only follower, or the owner runs on an undetected snapshot.
 final class SetAside: @unchecked Sendable {
   private let node: NodeContext
   private let loop: EventLoop

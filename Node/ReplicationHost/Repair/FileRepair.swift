@@ -4,6 +4,15 @@ import Engine
 import NodeCore
 
 /// One attempt to replace the damaged runs of a file by rows from other nodes. Blocks its thread.
+///
+/// `Store.salvage` first moves the readable runs to a new file. The slot's other nodes are then asked for the key range of each
+/// damaged run, and the first answer that passes one of two proofs is stored:
+///
+/// - The checksum proof: the rows, encoded as a run, have the checksum that the index records.
+/// - The chain proof, for a run from which rows were deleted: the other node's chains contain this node's heads and begin at
+///   the same sequences, both before and after its read, and the records link up without a gap.
+///
+/// Neither proof depends on who owns the slot, and neither lets a replica bring in a different unacknowledged tail.
 struct FileRepair {
   let file: String
   let store: Store

@@ -4,6 +4,13 @@ package import NodeCore
 import PeerRpc
 
 /// Repairs damaged files of runs from other nodes' copies, on a thread of its own, and answers the same calls of other nodes.
+///
+/// An agent's read waits for the repair, and then runs again. While the repair fails, reads of the run fail with `unavailable`
+/// if a node did not answer or may yet catch up, and otherwise with `damaged`. The file stays, so no reader skips its messages,
+/// and the slot gets no new replica. Publishes continue.
+///
+/// RocksDB's files, the log, the head marks, and files of runs that are missing or cut short at a start are not repaired in
+/// place. The node names the file, and must be started on an empty directory.
 package final class RepairHost: @unchecked Sendable {
   private struct Waiter: Sendable {
     var file: String

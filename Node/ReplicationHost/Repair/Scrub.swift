@@ -5,6 +5,14 @@ import NodeCore
 import SlotStore
 
 /// Reads all files and compares all channels' chains with the other copies, at a bounded rate, on a thread of its own.
+///
+/// A head's hash covers all earlier records, so the other node compares it with its own head, or with the link in its next
+/// record if it is ahead. A node that is behind reports no difference. A lasting difference is reported, and neither chain is
+/// changed.
+///
+/// The scrub does not read the log, and does not look for missing records below equal heads; `channel verify` finds those on
+/// owners. A restart forgets the findings and begins the scrub anew. Tables are read through RocksDB's readahead buffer, so one
+/// that is truncated during its own check can abort the process.
 final class Scrub: @unchecked Sendable {
   private unowned let cluster: ClusterHost
   private let report: RepairReport

@@ -10,6 +10,8 @@ package import Replication
 /// The engine is behind a lock, so that plain changes go from the loop that has read them straight to the store, and
 /// their answer straight back. All else happens on the cluster's loop. A record is submitted under the lock that it was read
 /// under, so the disk gets records in the order of their changes.
+///
+/// Replicas may use half of the reserve `disk.min_free`, so that with equal disks owners refuse writes before followers do.
 package final class FollowerHost: @unchecked Sendable {
   /// The requests of one owner that are not planned yet. Under the lock.
   private final class Inbox: @unchecked Sendable {

@@ -6,6 +6,13 @@ import Replication
 /// Lends this node's slots of small pools while it declines slots, and reclaims them afterwards. On the cluster's loop.
 ///
 /// This type only changes the map. `SlotMoves` hands the slots over.
+///
+/// The lanes take no new calls first, so that their logs shrink. After the hand-over, callers and workers attach to the same
+/// lanes at the borrower, and their leases go on. The slots of a bound tenant are never lent.
+///
+/// A stop waits for loans for seven eighths of `drain`, and not at all if no node can borrow. A slot that is not copied by then
+/// stays, and its lanes are unreachable until the node is back. A disk that suddenly falls below an eighth of `disk.min_free`
+/// stores no renewals, so running calls then survive only if the loan finishes within their leases.
 final class PoolLoans: @unchecked Sendable {
   private unowned let host: SlotHost
   private unowned let cluster: ClusterHost

@@ -7,6 +7,9 @@ import Replication
 import SlotStore
 
 /// Deletes the replicas that no map needs on this node any more, once their owners agree.
+///
+/// An owner agrees when all replicas that the map assigns are in sync. A slot that moves away leaves such a surplus replica
+/// behind.
 final class ReplicaSweeper: @unchecked Sendable {
   private unowned let host: SlotHost
   private var isAsking = false

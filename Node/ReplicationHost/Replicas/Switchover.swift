@@ -12,6 +12,10 @@ import SlotStore
 /// A switchover is a failover that the owner asks for, so the followers' promises and the ballot alone keep acknowledged messages
 /// safe. The owner seals the slots first only so that no request is under way: held requests go on at the new owner. Nothing is
 /// persisted here, and a slot may be unsealed whatever has become of its commit.
+///
+/// A stop runs rounds for at most half of `drain`, and a second SIGTERM or SIGINT ends them at once. No round begins with fewer
+/// than three replicas, with failovers or quorums off, while etcd is known to be down, or in a hot restart. A follower that is
+/// down, stopping or too old ends the switchover after one poll. Slots that stay fail over when the node has fallen silent.
 package final class Switchover: @unchecked Sendable {
   private final class Run: @unchecked Sendable {
     let isForStop: Bool

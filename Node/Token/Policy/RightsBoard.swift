@@ -20,7 +20,10 @@ public enum RightsLimits {
 }
 
 /// A node's replica of all policies and bans: a map of registers that `RightsEntry.joined` merges.
-/// docs/internals/policies.md explains it.
+/// docs/internals/trust.md explains it.
+///
+/// The bounds count encoded bytes. Decoded policies are larger, and are not part of the node's memory budget. A node of 0.3.0
+/// replicates and moves a policy's row without enforcing it, and counts as unconfirmed.
 public struct RightsBoard: Sendable {
   private struct Item: Sendable {
     let entry: RightsEntry

@@ -61,6 +61,9 @@ public struct RightsEntry: Sendable, Equatable {
 
   /// Merges two entries of one key, so that nodes agree however the entries reach them. The later one wins, unless both are
   /// policies of one tenant and root.
+  ///
+  /// Of two policies, that of the later tenant of a name wins, and then that of the root that was registered later. A deleted
+  /// tenant's tombstone wins over all policies of that registration.
   public func joined(with other: RightsEntry) -> RightsEntry {
     var next: RightsEntry = isLater(than: other) ? self : other
     if key.ownTenant != nil, version.era == other.version.era, let policy, let rival = other.policy,

@@ -154,6 +154,9 @@ extension TokenEngine {
   }
 
   /// Writes the policy and the revocation of its revoked agents' keys together.
+  ///
+  /// These are the keys that are bound or tied to the agent's name, and were created before `issued_before`. A plain key is
+  /// never revoked. The write is also made below `disk.min_free`.
   private func store(
     _ record: PolicyRecord, in account: Account, by caller: Caller, noting notes: [AuditValue] = [],
     at now: Now

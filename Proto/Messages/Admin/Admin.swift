@@ -13344,7 +13344,7 @@ public enum InspectionService {
 }
 
 /// `posthouse.v1.JoinService`. A managed node serves this on its cluster port, to clients without a
-/// certificate (docs/internals/joining.md).
+/// certificate (docs/internals/cluster.md).
 public enum JoinService {
   public static let serviceName = "posthouse.v1.JoinService"
   /// `AdminJoinRequest -> AdminJoinResponse`.

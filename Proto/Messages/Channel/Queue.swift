@@ -4558,7 +4558,7 @@ public enum QueueService {
   /// first request is OPEN. A client whose stream ends attaches again, and repeats what has no
   /// answer: every request is idempotent. Both sides state their revision of the protocol. A node
   /// of revision 0 (Posthouse 0.2.0) ignores the fields of revision 1, and closes the stream at one
-  /// of its kinds. Revision 2 adds lanes: docs/internals/lanes.md. Revision 3 adds budgets and
+  /// of its kinds. Revision 2 adds lanes: docs/internals/regions.md. Revision 3 adds budgets and
   /// limits: docs/internals/dispatch.md. Revision 5 adds saved states, questions and addressed
   /// calls. Revision 6 adds last turns, users and lists of jobs.
   public static let attach = MethodDescriptor(

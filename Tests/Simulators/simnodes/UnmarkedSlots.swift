@@ -6,7 +6,7 @@ import Ring
 @testable import ReplicationHost
 
 /// Finds the slots whose owner's disk has failed before it has marked their present followers in sync. Those followers can
-/// prove nothing, so the election may be unclean (docs/internals/recovery.md, "Limits"). It must still lose no message.
+/// prove nothing, so the election may be unclean (see `SlotElection`). It must still lose no message.
 struct UnmarkedSlots {
   private(set) var unprovable: Set<UInt16> = []
   /// The map version in which a plan, a hand-over or a failover has last changed each slot's replicas.

@@ -1,5 +1,11 @@
 """Completes an ApiServer to a cluster of one namespace. Kubernetes' own controllers run StatefulSets, jobs, endpoints
-and disruption budgets; this file stands in for the scheduler, the kubelets, the storage and the cluster's DNS."""
+and disruption budgets; this file stands in for the scheduler, the kubelets, the storage and the cluster's DNS.
+
+A pod's commands, variables, volumes and probes run in Linux namespaces: the built programs on a read-only root, as
+the pod's user. Limits are stated but not enforced, and there is no seccomp. A pod's zone follows from its ordinal, a
+volume is a folder with `fsGroup` applied, and the name server follows the EndpointSlices up to 5 s late. Ingresses
+and network policies are only validated by the API server, and OpenSSL signs what cert-manager's Certificates ask
+for."""
 
 import base64
 import collections

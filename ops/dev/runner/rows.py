@@ -7,6 +7,7 @@ shorthands:
     args     In a script: its options. They make up `run`.
     full     In a script: adds the row NAME-full to `make proof`, with `--counts proof` and this limit in seconds.
     http3    In a script: adds the row NAME-http3 to `make proof`, whose nodes are reached over HTTP/3.
+             A bridge before each node carries the calls. Tests of HTTP/2 or TCP themselves get no such row.
     each     A list of words, or a pattern of names in the folder. Each makes a row, and replaces `{each}` in its table.
     without  The words that `each` leaves out.
 

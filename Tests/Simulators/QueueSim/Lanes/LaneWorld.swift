@@ -9,6 +9,9 @@ import Seeded
 /// A seed checks that calls stay local and spill over. Then one region has an incident, amid random faults. Afterwards every call
 /// must end, and calls must be local again. `CallLedger` checks safety throughout. The workers, and the calls amid the
 /// faults, have the options of the seed's `OptionMix`.
+///
+/// Owners freeze, fail over and go on running, requests arrive up to a minute late, and lanes lose their logs. All clocks run
+/// at one rate.
 package final class LaneWorld {
   private typealias LaneWorker = (program: WorkerProgram, process: SimProcess, region: String)
 

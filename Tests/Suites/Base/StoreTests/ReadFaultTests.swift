@@ -5,7 +5,8 @@ import Testing
 
 @testable import Store
 
-/// docs/internals/storage.md says which faults of RocksDB these tests cover.
+/// Replaces `pread` under a real database, and injects EIO, short reads and wrong bytes, each transient and lasting. The comment
+/// of `Cursor` says which faults of RocksDB these tests cover.
 @Suite("Injected read faults in RocksDB", .timeLimit(.minutes(5)))
 struct ReadFaultTests {
   /// Without a block cache every read goes to the file.
