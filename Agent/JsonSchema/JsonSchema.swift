@@ -1,7 +1,19 @@
 internal import Json
 
 /// A compiled JSON Schema of draft 2020-12, 2019-09, 7, 6 or 4. It never fetches a reference, and `format` is an annotation.
-/// docs/agents/schemas.md lists what is enforced.
+///
+/// All validation and applicator keywords are enforced, including `unevaluatedItems` and `unevaluatedProperties`. `$ref`,
+/// `$dynamicRef`, `$id` and anchors are resolved within the document. Up to draft 7, the keywords beside a `$ref` are
+/// ignored, as those drafts require. These older forms work in every dialect: `definitions`, `dependencies`, an array in
+/// `items`, `additionalItems`, and a Boolean `exclusiveMinimum` or `exclusiveMaximum`.
+///
+/// Integers are exact at any size, and `1.0` is an integer. Other numbers are rounded to a `Double`, but `multipleOf` uses
+/// decimal arithmetic. A string's length is its number of code points. PCRE2 matches patterns, so inline flags such as
+/// `(?i)` work, and with PCRE2 10.42 a lookbehind must have a fixed length.
+///
+/// `default`, `contentEncoding`, `contentMediaType`, `contentSchema` and unknown keywords are ignored. Compilation refuses
+/// `$recursiveRef`, an unknown `$schema`, an endless loop of `$ref`, and a reference to another document, even a
+/// meta-schema.
 public struct JsonSchema: Sendable {
   private let graph: SchemaGraph
 

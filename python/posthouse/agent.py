@@ -42,6 +42,10 @@ class Agent(AgentBase, CallMethods):
 
     The skills, channels and tenants of a peer cluster end in ``@cluster``.
 
+    In Jupyter and IPython, a new agent closes the one that the same line has made in an earlier run, and takes over its
+    directory. It also closes an earlier cell's agent when it starts one of that agent's skills. Both rules require the
+    same name, relay and directory. Within one cell, and outside of notebooks, such agents share the skill's calls.
+
     Attributes:
         fingerprints: The fingerprints of the skills that are being served, by their full names.
     """
@@ -52,7 +56,8 @@ class Agent(AgentBase, CallMethods):
         If the relay is down, the agent opens within 5 s and keeps trying. Only an agent without any address or
         credential waits, up to 30 s, for ``posthouse dev``.
 
-        A closed agent can be opened again, and keeps its skills. So can one whose event loop has ended.
+        A closed agent can be opened again, and keeps its skills. So can one whose event loop has ended without a
+        ``close``, and no stop hook runs then. A closed agent's handles and channels stay closed.
 
         Returns:
             This agent.
@@ -145,7 +150,8 @@ class Agent(AgentBase, CallMethods):
     async def start(self) -> None:
         """Runs the start hooks, begins to serve the skills, and returns once calls can come.
 
-        It waits for a relay that is down, and ``health`` says why meanwhile.
+        It waits for a relay that is down, and ``health`` says why meanwhile. If the relay refuses a skill later, as for
+        a quota, the worker logs the reason, has the health ``refused``, and tries again after pauses of up to 16 s.
 
         Raises:
             PosthouseError: The relay refuses a skill, or the skill secret is wrong. No skill is served then.
@@ -188,12 +194,21 @@ class Agent(AgentBase, CallMethods):
     ) -> SkillPage:
         """Finds skills that this agent may call. Without arguments it lists them.
 
+        If this agent's tenant and another have matching skills of the same name, the own skill comes first. The SDK
+        drops a result, with a warning, if its signature is wrong or a call would refuse its signer, as for an expired
+        or distrusted credential. It also drops results that do not match the pattern, the tags or the tenant. A peer's
+        skill is verified only by a root that is trusted for ``tenant@cluster``.
+
+        A change of a record or a policy shows within 5 s. A worker that stops or is killed leaves the count within 3 s,
+        and one that freezes within its ``lease``. An outdated result grants no access, because the queue checks every
+        call.
+
         Args:
             words: Words of which a skill's name, description or examples have at least one, in any case and ending.
             pattern: A name in which ``*`` is any text. Without a slash it matches the name within the tenant.
             tags: Tags that the skill must have, with these values.
             tenant: The tenant that the skill must belong to, as ``tenant`` or ``tenant@cluster``.
-            limit: The largest number of skills on the page.
+            limit: The largest number of skills on the page, up to 100.
             page_token: The ``next_page_token`` of the previous page of the same search.
             include_registry: Whether agents in the AgentAnycast registry are found too.
             timeout: Seconds to wait. None waits without a limit.

@@ -260,39 +260,79 @@ class AgentBase:
         The catalogue gets the handler's docstring, and the schemas of annotations such as
         ``(call: Call[Order]) -> Receipt``. The relay and the skill's callers can read them.
 
-        Defining a skill again replaces it, also while it is served. Running handlers then get 10 s to finish.
+        A schema has the names and docstrings of your classes, their fields, and simple defaults. ``field(repr=False)``
+        or a ``default_factory`` keeps a default private. ``python -OO`` removes docstrings, so pass ``description``
+        with that flag.
+
+        The worker cuts a description at 8 KiB. It omits tags after the 32nd, tags of more than 256 bytes, and a derived
+        schema of more than 128 KiB, and logs a warning each time. ``start`` raises ``too_large`` for a version of more
+        than 128 bytes, for more than 32 examples or one of more than 2 KiB, and if these parts of the record exceed 32
+        KiB together.
+
+        A worker refuses a request that does not fit, or a caller that it does not trust. The queue then tries a worker
+        of another release. Workers are of one release if they agree in ``version``, the input schema, ``max_input``,
+        ``stream_input``, ``requires_verified`` and whom they trust. So change ``version`` with any check that the
+        schema does not show, such as a validator's code. A call whose handler has begun before is never refused: it
+        waits until its deadline for a release that accepts it.
+
+        Defining a skill again replaces it, also while it is served. Running handlers then get 10 s to finish,
+        and the stop and start hooks run. A session's call in between fails with ``worker_gone``. If the new definition
+        cannot start, all skills stop, and ``serve`` raises the error. A skill with a new name requires another
+        ``start``.
 
         Args:
-            name: The skill's name.
+            name: The skill's name, of up to 128 letters, digits and the characters ``. _ - :``.
             description: What the skill does. None takes the handler's docstring, and ``""`` publishes none.
             tags: Tags by which ``search`` and ``discover`` can find the skill.
             version: The skill's version, in any form.
-            examples: Example requests. ``search`` finds the skill by their words.
-            input_schema: A JSON Schema that requests must fit. It is published in place of the annotation's.
+            examples: Example requests. ``search`` finds the skill by their words. They are not checked against the
+                schema.
+            input_schema: A JSON Schema that requests must fit. It is published in place of the annotation's. A request
+                must fit the annotation too. Text counts as a JSON string, and bytes fit no schema. Give each string
+                with a ``pattern`` a ``maxLength``, which is checked first: a pattern that backtracks can occupy a core
+                for seconds before the request is refused as too complex.
             output_schema: A JSON Schema of results, in place of the annotation's. Results are not checked against it.
-            listed: Whether the skill can be found. An unlisted skill publishes nothing, and is called by its name.
+            listed: Whether the skill can be found. An unlisted skill publishes nothing, and is called by its name. It
+                still checks its requests.
             callers: Other tenants that may call, or ``"*"`` for all.
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
             concurrency: How many handlers this worker runs at a time.
-            control_slots: How many calls with ``control=True`` this worker runs at a time, beside those.
-            rate: How many attempts start per second, over all workers and regions. None sets no limit.
+            control_slots: How many calls with ``control=True`` this worker runs at a time, beside those. Such calls
+                interrupt or inspect other work. They are exempt from ``rate`` and ``max_running``, and any caller may
+                make one, so do only cheap work if ``Call.is_control`` is true.
+                Without control slots, such a call is an ordinary one. After a crash, an interrupted control call may
+                have to wait for another interrupted call, if one of them is in its last attempt. In several regions it
+                can run beside the crashing call in every attempt, so keep control calls short.
+            rate: How many attempts start per second, over all workers and regions. None sets no limit. The range is
+                0.00001 to 100,000.
             max_running: How many calls run at a time, over all workers and regions. None sets no limit.
-            max_waiting: How many calls may wait before further ones fail with ``overloaded``. None sets no limit.
+            max_waiting: How many calls may wait before further ones fail with ``overloaded``. None sets no limit. Only
+                your own tenant's calls count against your agents, so that others cannot lock them out, and up to twice
+                as many calls can wait in all. A delayed job counts once it is due. Calls behind a delay or a question
+                count only in their group.
             attempts: How many attempts may fail before a call becomes a dead letter.
             lease: Seconds without a renewal before a call is redelivered. Default: 10, or in a cluster of several
                 regions long enough to outlast a region's failover.
             keep: Seconds for which the result of a call with a key is stored.
             idle_life: Seconds without workers, callers and stored calls after which the relay deletes the skill. None
                 means never.
-            stream_input: Whether the handler reads the request from ``Call.parts``.
-            max_input: The largest request in memory, in bytes.
+            stream_input: Whether the handler reads the request from ``Call.parts``. Otherwise parts of bytes or of text
+                are joined in ``Call.input``, and other parts form a list.
+            max_input: The largest request in memory, in bytes. With ``stream_input`` it applies to each part. Without,
+                the relay stops an upload that is 64 KiB over the limit: ``submit`` raises ``too_large``, and no
+                operator can retry the job. The highest limit among the workers counts, or the last release's while none
+                runs, so deploy a higher limit before you submit larger jobs.
             retry: Which exceptions are retried, and with what backoff. Without a policy only ``Retry`` is.
-            attempt_timeout: Seconds after which an attempt is cancelled and retried. None sets no limit.
+            attempt_timeout: Seconds after which an attempt is cancelled and retried. None sets no limit. Decoding and
+                checking the request count towards this time.
             on_start: A function without arguments, plain or async, that runs before the skill gets calls.
             on_stop: A function of the same kind that runs after the skill's handlers have ended, for up to 30 s.
             on_abort: A function of a ``Call``, plain or async, that undoes the saved state of a call that has not
                 succeeded. It runs after the call's children are cancelled, is retried, and may run more than once.
+                It runs only for a call that has saved a state, asked a question or started a child. A new call with the
+                same key waits for it. Once it has undone a job's state, an operator's retry makes the job a dead
+                letter, and the caller must submit it again.
 
         Returns:
             The decorator, which returns the handler unchanged.

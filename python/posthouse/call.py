@@ -146,10 +146,35 @@ class _Lazy(Generic[T]):
 class Call(Generic[Input]):
     """A call at its handler. With the annotation ``Call[Order]``, the request is checked and arrives as an ``Order``.
 
+    Requests, and results with a ``result_type``, are converted by these rules:
+
+    - ``2.0`` is accepted as an ``int``, and ``2`` as a ``float``. ``"2"`` and ``true`` are not numbers.
+    - Unknown fields are ignored, as are the further fields of a subclass if the annotation itself names a base class. A
+      request cannot set a field that has ``init=False``.
+    - The keys of a mapping can be strings, integers, enums, literals, times, UUIDs or decimals.
+    - If an object fits several classes of a union, the class that knows most of its fields is chosen. In a tie, the
+      class that writes exactly this object wins, or else the first. If two classes or enums write the same JSON, the
+      value is refused: give each class a tag, such as ``kind: Literal["reject"]``.
+    - Dataclasses and ``TypedDict`` classes can be generic or recursive. A recursive alias requires the ``type``
+      statement.
+    - Without a type, or with ``Any``, a value arrives in its JSON form: a tuple as a list, and a date or an integer key
+      as a string.
+    - A pydantic model validates by its own configuration, so it accepts ``"2"`` for an ``int`` unless it is strict. A
+      field is sent under its ``serialization_alias``, its ``alias`` or its name. The receiver reads that key too, but a
+      ``validation_alias`` wins.
+
+    Postponed annotations are evaluated at the decorator, and again at ``start`` if a name was not yet defined. A class
+    that is local to a function is found while that function runs. An unknown name or an unsupported type in
+    ``Call[...]`` makes ``start`` raise ``TypeError``. If that annotation is postponed, the worker only logs a warning,
+    and the handler gets unchecked JSON. In the return annotation, such a type leaves the skill without an output
+    schema.
+
     Attributes:
         input: The request. It is None with ``stream_input``, and in ``on_abort``.
         skill: The skill's full name.
-        id: The call's id, which is the same in every attempt. Another request under a used key gets another one.
+        id: The call's id, which is the same in every attempt. Another request under a used key gets another one. An id
+            has 32 hexadecimal digits. That other id has 48, so that a service which gets the id as its idempotency key
+            does not take the request for the first one.
         caller: The agent that has made the call.
         attempt: The number of this attempt, from 1. An earlier attempt may have had effects. A question ends none.
         is_last_attempt: Whether a counted retry would make the call a dead letter.
@@ -215,6 +240,10 @@ class Call(Generic[Input]):
     async def parts(self) -> AsyncIterator[Input]:
         """Reads the request of a skill with ``stream_input``.
 
+        The annotation and the ``input_schema`` describe each part, and a part is checked only when it is read. The
+        handler has begun by then, so an invalid part is the handler's error, and repeating the call's idempotency key
+        returns that error again.
+
         Yields:
             The request's parts. More than 4 MiB of bytes come as several parts.
 
@@ -227,6 +256,9 @@ class Call(Generic[Input]):
 
     def report_progress(self, value: Value) -> None:
         """Sets the ``progress`` in the call's status, encrypted. It does not wait, and any thread may call it.
+
+        A queue stores up to 16 MiB of reports of attempts that have ended. Beyond that, a report disappears with its
+        attempt.
 
         Args:
             value: Bytes, text, or any value of JSON. It replaces the last report.
@@ -242,6 +274,9 @@ class Call(Generic[Input]):
 
     async def save(self, state: Value) -> None:
         """Stores a state for the call's later attempts, and waits until it is durable. The parts so far stay.
+
+        An operator's retry of a failed job keeps the state, and submitting the job's key again does not. In several
+        regions, a call without a key loses its state if it has to move to another region.
 
         Args:
             state: Bytes, text or a value of JSON, which only the skill can read. It replaces ``state``.
@@ -284,6 +319,14 @@ class Call(Generic[Input]):
         on_question: QuestionHandler | None = None,
     ) -> Result:
         """Starts a child, and waits for its result. A child is a job that ends with this call, wherever it runs.
+
+        A later attempt finds the same job by its skill and ``name``, whatever request it passes. It can read the result
+        only for the ``keep`` time of the child's skill, so ``save`` the result if this call may wait longer. One
+        attempt can use a name only once, and all workers of this skill need the same agent name.
+
+        After the caller has answered a child's question, the child gets the answer, and the handler starts again with
+        ``state`` and ``answer`` unchanged. The question closes at the child's deadline. If the child has ended without
+        the answer, this method raises the child's error.
 
         Args:
             skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
@@ -445,6 +488,14 @@ Handler = Callable[[Call[Any]], Any]
 class Retry(Exception):
     """A handler raises this to have its call attempted again.
 
+    Give the reason with ``raise ... from``. The worker logs that exception with the call's id, at the level ``INFO``,
+    or at ``DEBUG`` with ``counts=False``. After the last attempt it logs a warning with the traceback. The caller's
+    error does not have the reason.
+
+    Calls that workers already have go on during a pause of the skill, and deadlines keep running. If ``after`` exceeds
+    an hour, this call still waits for the whole time. After the pause, the skill starts with one call, and returns to
+    full speed within seconds.
+
     Args:
         after: Seconds before the next attempt. With 0 the skill's backoff applies.
         counts: Whether this attempt counts against the skill's ``attempts``. Pass False to wait out a rate limit.
@@ -467,6 +518,9 @@ class Retry(Exception):
 class HandlerError(Exception):
     """A handler raises this, or a subclass, to fail its call with data for the caller.
 
+    The worker logs the error's class and text without a traceback. If the data cannot be sent, the caller gets the
+    error without it, and the message says why.
+
     Args:
         message: What has gone wrong.
         data: A value of JSON, up to 64 KiB. The caller gets it as ``CallError.data``.
@@ -482,6 +536,9 @@ class HandlerError(Exception):
 @dataclass(frozen=True)
 class RetryPolicy:
     """Which exceptions of a handler are retried, and the exponential backoff between attempts.
+
+    An exception group is retried only if each of its exceptions would be. Otherwise the caller gets the texts of the
+    exceptions that are not retried, with the type and data of the first.
 
     Attributes:
         on: An exception class, a tuple of them, or a function that says whether an exception is retried.

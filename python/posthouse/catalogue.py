@@ -23,7 +23,8 @@ class FoundSkill:
         input_schema: The JSON Schema of requests, or None. Only ``describe`` fills it in.
         output_schema: The same for results.
         workers: The number of healthy workers, as the relay reports it. With none, calls wait.
-        regions: The number of those workers in each region.
+        regions: The number of those workers in each region. At most 16 regions are named, with up to 32 ASCII letters,
+            digits, ``-``, ``_`` and ``.`` each. Other workers count under the empty name.
         callers: The other tenants that may call. Only the skill's own tenant is shown them.
         fingerprint: The fingerprint of the skill's identity, or empty if its record is not signed.
         is_verified: Whether a trusted root or ``trust_skill`` verifies the signer of the record.

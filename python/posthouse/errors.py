@@ -13,7 +13,8 @@ class PosthouseError(RuntimeError):
         remedy: What to do about the error. It may be empty.
         reason: Tells several causes of one code apart. It may be empty.
         key: The idempotency key of the call, if ``submit`` has raised the error.
-        call_id: The id of the call that has failed, for ``posthouse queue call ID``. A traceback shows it.
+        call_id: The id of the call that has failed, for ``posthouse queue call ID``. A traceback shows it. The message
+            does not. An error from before the call exists, such as a wrong argument, has None.
         retry_after: With the code ``overloaded``, the seconds after which to call again. Otherwise None.
     """
 

@@ -42,10 +42,19 @@ class _PydanticSerializer:
 class File:
     """Bytes with a name and a media type. The sender chooses both, so never use the name as a path unchecked.
 
+    A file travels as Base64, which adds a third to its size. So the files of a request fit into just under 48 MiB with
+    the default ``max_input``, those of a state into just under 12 MiB, and those of a question or an answer into just
+    under 768 KiB.
+
+    A receiver without types gets ``File`` objects too. It gets the JSON form in an untyped field of a pydantic model,
+    where a type names a ``dict`` or another object, and if the object is malformed or has further fields. Where a type
+    says ``File``, a malformed object fails with ``invalid_request`` or ``invalid_result``.
+
     Attributes:
         data: The file's contents.
         name: The file's name, or empty.
-        media_type: Such as ``image/png``. Default: a guess from the first bytes, else from the name.
+        media_type: Such as ``image/png``. Default: a guess from the first bytes, else from the name, else
+            ``application/octet-stream``.
     """
 
     data: bytes

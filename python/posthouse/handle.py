@@ -54,6 +54,10 @@ class CallStatus:
 class CallHandle:
     """A call that goes on without its caller. ``Agent.submit`` and ``Agent.handle`` return one.
 
+    A handle never starts a call. Each ``wait`` includes a round trip to the relay, so ``wait=0`` can time out even for
+    a call that has ended. While the tenant's share of the node's memory is used up, a wait can raise ``overloaded``.
+    The call goes on, so ask again.
+
     Attributes:
         skill: The skill's name, as it was given.
         key: The call's idempotency key.
@@ -173,6 +177,15 @@ class CallHandle:
     ) -> AsyncGenerator[Result, None]:
         """Reads the call's result part by part, from its beginning.
 
+        The parts outlast their attempt. While the call waits for another attempt, this method yields the stored parts
+        and waits. If the call has failed or was cancelled, it yields them and then raises. A later attempt's first part
+        replaces the stored parts, except those before a saved state or a question. The call goes on after
+        ``stream_diverged``, so discard the parts and read again. After a new submission or an operator's retry, only
+        the new run's parts and progress are left.
+
+        The parts count as stored bytes, and are deleted with the call. They are deleted at once if the call fails
+        because its result is too large, or because the queue or the disk is full.
+
         Args:
             wait: Seconds to wait. None waits until the call ends. The call goes on when this wait ends.
             result_type: The type that each part is checked against and converted to, such as a dataclass.
@@ -222,6 +235,9 @@ class CallHandle:
         heartbeat: float | None = None,
     ) -> AsyncGenerator[Part[Result] | Restart | Question | None, None]:
         """Reads the call's result from a cursor, with its questions. It goes on when another attempt takes over.
+
+        A cursor stays valid across a question. Only after a restore from a backup can this method raise
+        ``stream_diverged``: read without a cursor then.
 
         Args:
             after: The ``cursor`` of the last part that the program has. None reads from the beginning.
@@ -301,7 +317,8 @@ class CallHandle:
         Raises:
             CallError: The value does not fit the schema (``invalid_request``), and the question stays open. Or the
                 question has an answer already, or its call has ended (``question_closed``).
-            TransportError: The relay has not answered in time. The answer may be stored.
+            TransportError: The relay has not answered in time. The answer may be stored, so a repetition can raise
+                ``question_closed``.
             PosthouseError: The relay has no call with this key (``not_found``).
             ValueError: The value is too large.
         """
@@ -517,7 +534,8 @@ class BlockingCallHandle:
         Raises:
             CallError: The value does not fit the schema (``invalid_request``), and the question stays open. Or the
                 question has an answer already, or its call has ended (``question_closed``).
-            TransportError: The relay has not answered in time. The answer may be stored.
+            TransportError: The relay has not answered in time. The answer may be stored, so a repetition can raise
+                ``question_closed``.
             PosthouseError: The relay has no call with this key (``not_found``).
             ValueError: The value is too large.
         """

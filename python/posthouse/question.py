@@ -27,6 +27,12 @@ class Ask(Exception):
     Any worker then starts the handler from its beginning, with ``Call.state`` and ``Call.answer``. The parts that the
     handler has yielded stay. Without ``Call.can_ask``, the call fails with the type ``Unanswerable``.
 
+    That error's ``data`` has the ``question`` and the ``schema``. The worker checks each answer again, and fails the
+    call with ``invalid_request`` if the caller has bypassed its own check.
+
+    A call has one question at a time. In an exception group the first ``Ask`` counts, and the others are dropped. If
+    the group also has an error that is not retried, the call fails with that error.
+
     Args:
         question: Text, or any value of JSON. With the schema it has at most 1 MiB.
         schema: A JSON Schema that the answer must fit, or a type such as ``bool`` or a dataclass.
@@ -70,6 +76,11 @@ def _answer_schema(schema: object) -> dict[str, Any] | None:
 @dataclass(frozen=True)
 class Question:
     """A question that a call waits on.
+
+    A plain ``on_question`` function runs in a thread, so it may call ``input``. An async one is cancelled when the
+    call's next part, question or end arrives. If the function raises, or its answer does not fit, ``call`` raises that
+    error. A call without a key then ends, and a call with a key keeps waiting. ``stream`` raises ``stream_diverged``
+    instead of showing a question if the asking attempt has not repeated the parts so far.
 
     Attributes:
         id: The question's id. An answer counts only for the question that it names.

@@ -31,6 +31,20 @@ class Session(_SessionBase, CallMethods):
 
     The first call chooses the worker, and other calls wait for that. If the worker is gone, or does not serve the
     skill, a call fails with ``worker_gone``.
+
+    The other calls wait until the first has brought a part, a question, its result or its handler's error. After a
+    first ``submit``, they wait until that job has ended, so begin with a short call. If that job is erased or expires
+    before the session has read it, they fail with ``worker_gone``. A first call that has asked a question resumes only
+    at the same worker.
+
+    After a crash, ``worker_gone`` comes once the worker has been absent for 15 s, or for its ``lease`` if that is
+    longer. If the error's ``reason`` is ``call_unstarted``, no handler has seen the call. A restarted worker has a new
+    address.
+
+    A session does not reserve its worker, so a handler keeps each caller's state under ``Caller.id``. Give skills that
+    share a state the same tag ``session``. The tools of frameworks and assistants then use one session for all of a
+    tenant's skills with that value. If the worker is gone, one call tells the model that the state is lost, and the
+    next call begins a new session.
     """
 
 

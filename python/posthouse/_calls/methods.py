@@ -82,6 +82,43 @@ class CallMethods(_HasCalls):
     ) -> Result:
         """Calls a skill, and waits for its result.
 
+        A request that would arrive as another value raises ``TypeError`` or ``ValueError``, with the field's name. If
+        only the receiver can tell, the call fails with ``invalid_request``. These values are refused:
+
+        - NaN and infinity. Send None or a string.
+        - Two keys that are the same in JSON, such as ``1`` and ``"1"``.
+        - An integer that a ``float`` annotation would round.
+        - An instance of a subclass with further fields, in a field that names its base. Name the subclasses in a union.
+        - A ``SecretStr``, which pydantic writes as asterisks. Add a ``field_serializer`` that returns its value.
+
+        In a request, an instance must also equal what its own class reads from its JSON. So a field must not change
+        through ``exclude=True``, ``init=False``, a serializer or a validator, and a ``date`` in a field of
+        ``str | date`` is refused. Fields with ``compare=False``, and excluded fields that you have not set, are not
+        compared. This check can run the class's validators and ``__post_init__`` once more in the sender. To send such
+        JSON on purpose, pass ``model.model_dump(mode="json", by_alias=True)`` or ``dataclasses.asdict(value)``.
+
+        In a result, a progress report or an error's data, the class decides what callers see: excluded fields stay
+        behind, serializers apply, and a caller without ``result_type`` gets a secret's asterisks. A caller with
+        ``result_type`` gets the default of an excluded field, runs the validators again, and reads a date in
+        ``str | date`` as a string. An unsupported ``result_type`` raises ``TypeError`` before anything is sent.
+
+        An affinity key or a group has up to 1 KiB, and is scoped to this agent's name, secret and ``user``. The relay
+        sees only keyed hashes of these keys and of the user. A queue remembers the workers of 100,000 keys, each for a
+        day after its last use. In a group, a later call can overtake a request from a file or an iterator, which
+        arrives no earlier than its first part. A handler that keeps running after its cancellation can overlap with the
+        group's next call.
+
+        Inside a handler, a call without a key ends no later than the handler's own call, and is cancelled with it. A
+        call that begins after the cancellation, as in a ``finally`` block, is independent. The SDK finds the handler
+        through a context variable, so run a thread of your own with ``contextvars.copy_context().run``. A call below
+        more than 64 handlers fails with the type ``TooDeep``, which stops agents that call each other in a circle.
+        Children count too, whereas ``submit`` begins again at zero.
+
+        A handler's call to its own skill goes to the front of the queue. It fails with ``no_free_slot`` within about a
+        second if waiting handlers use all of the skill's ``concurrency``, or if it is in the handler's own group. A
+        cycle through several skills is not detected, and nor is a handler that waits for a job which it has submitted
+        to its own skill. Both last until the deadline.
+
         Args:
             skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             request: Bytes, text, a value of JSON, a dataclass or a model. Iterators and open files go in parts.
@@ -134,6 +171,24 @@ class CallMethods(_HasCalls):
     ) -> AsyncGenerator[Result, None]:
         """Calls a skill, and reads its result part by part.
 
+        Closing the stream cancels a call without a key. A part of more than 4 MiB of bytes arrives as several parts,
+        whereas text and JSON are never split.
+
+        If the program stops reading a call without a key, the handler's ``yield`` waits once it is about 10 MiB ahead,
+        and the handler still counts against ``concurrency``. It waits only until half of the call's remaining
+        ``timeout``, or of the skill's ``attempt_timeout``, has passed, or until its worker is stopping. The relay then
+        stores the rest of the result. The wait counts against both timeouts, so allow twice the handler's own time if
+        readers may be slow.
+
+        A part leaves the worker at once, unless it follows another within 5 ms. Such parts of up to 1 KiB wait up to 5
+        ms, and travel as a bundle, which counts as one message in the tenant's usage. An async handler that blocks the
+        event loop holds up the end of such a burst, so put blocking code into a plain generator.
+
+        The parts of a call with a key stay stored, so from the 17th part on they wait longer for a bundle of up to 32.
+        With a reader, they wait up to 40 ms. Without one, they wait up to a second, or until a reader comes, the
+        handler reports progress, or it yields nothing for 200 ms. After a crash or a cancellation, the stored result
+        lacks the parts that were still waiting.
+
         Args:
             skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.
             request: Bytes, text, a value of JSON, a dataclass or a model. Iterators and open files go in parts.
@@ -183,6 +238,10 @@ class CallMethods(_HasCalls):
         user: str | None = None,
     ) -> CallHandle:
         """Stores a call at the relay, where it goes on without this program.
+
+        No worker has to be running. But one must have served the skill before, because the request is encrypted to the
+        skill's key. ``timeout=None`` gives the maximum, a longer time is cut with a warning, and a negative time counts
+        as 0.
 
         Args:
             skill: ``tenant/skill``, ``skill`` in the agent's own tenant, or a result of ``search``.

@@ -1,4 +1,7 @@
-"""OpenTelemetry spans of calls, in programs that have imported that library."""
+"""OpenTelemetry spans of calls, in programs that have imported that library.
+
+Each start of a handler has its own span, which a question does not mark as an error. A caller's span lacks the call's
+id if the call is abandoned before any reply."""
 
 from __future__ import annotations
 

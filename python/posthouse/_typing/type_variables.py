@@ -1,6 +1,8 @@
 """Type variables whose default is ``Any``, so that code without types passes a strict checker.
 
-Checkers bring their own ``typing_extensions``. The package does not import it."""
+Checkers bring their own ``typing_extensions``. The package does not import it. ``TypeForm`` (PEP 747) lets
+``result_type`` be a union, from mypy 2.4 and pyright 1.1.414 on. A checker without it, such as mypy 1.15, checks
+handlers but sees every result as ``Any``."""
 
 from typing import TYPE_CHECKING, Any
 
