@@ -1,4 +1,15 @@
-"""The support desk's web server. Each turn and each open question is at the relay, so this process stores nothing."""
+"""The support desk's web server. Each turn and each open question is at the relay, so this process stores nothing.
+
+Each turn is a job, whose key is a random id from the browser, so a repeated request makes no second job. Each part's
+cursor is the id of a server-sent event, with which the browser resumes after a broken connection or a reload.
+
+Start Uvicorn with --timeout-graceful-shutdown, or it waits for all open streams before it stops. Before you deploy:
+
+- Put the inbox behind your staff's sign-in. Replace the visitor's cookie with your sign-in, and limit each user's
+  requests.
+- Give each program a credential for the agent `desk`. Only the worker's needs --serve.
+- Raise the worker's `grace` from 1 second, so that most replies finish during a rollout.
+- Serve HTTPS with HTTP/2. With HTTP/1.1 a browser opens six connections to a host, and each open turn uses one."""
 
 import contextlib
 import pathlib

@@ -80,7 +80,9 @@ async def chat(call: posthouse.Call[Message]) -> AsyncIterator[str]:
 
 
 async def wait_for_staff(_: posthouse.Question) -> NoReturn:
-    """Keeps the question from the user, and frees the worker. The child goes on waiting."""
+    """Keeps the question from the user, and frees the worker. The child goes on waiting.
+
+    If the question climbed, users would approve their own refunds."""
     raise posthouse.Retry(after=3, counts=False)
 
 

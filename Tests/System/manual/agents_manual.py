@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Runs the walkthrough of docs/agents/README.md, and the opening examples of the pages on calls."""
+"""Runs examples/shop, and the programs of the pages on calls in docs/agents."""
 
 # /// rows
 # [agents-manual]
-# shows = "the walkthrough and the opening examples of docs/agents"
+# shows = "examples/shop, and the opening examples of docs/agents"
 # pages = true
 # seconds = 300
 # ///
@@ -12,6 +12,7 @@ import contextlib
 import os
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -26,18 +27,22 @@ from harness.proxy import reserved_address
 PROGRAM_PAGES = [
     "calls",
     "types",
-    "schemas",
     "streams",
     "jobs",
     "questions",
-    "files",
-    "sessions",
     "retries",
     "scheduling",
     "overload",
     "catalogue",
     "debugging",
 ]
+# Further programs, each by its page and the marker before it.
+MARKED_PROGRAMS = [("types", "run: schema"), ("types", "run: file"), ("scheduling", "run: session")]
+SHOP = ROOT / "examples/shop"
+PLANTED_FAILURE = """\
+call_failed: runtime error: acme/quote has failed: KeyError: 'cocoa'
+call id: ID
+"""
 CALL_ID = re.compile(r"\b[0-9a-f]{32}\b")
 
 
@@ -50,10 +55,6 @@ def block(page: str, language: str, marker: str = "") -> str:
 
 def shell(text: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["bash", "-euc", text], capture_output=True, text=True, timeout=120)
-
-
-def step(name: str) -> subprocess.CompletedProcess[str]:
-    return shell(block("README", "bash", f"run: {name}"))
 
 
 def is_same_output(found: str, expected: str) -> bool:
@@ -70,35 +71,31 @@ def background(line: str) -> Iterator[subprocess.Popen[bytes]]:
 
 
 def programs(report: Report) -> None:
-    for page in PROGRAM_PAGES:
-        pathlib.Path("example.py").write_text(block(page, "python"))
+    for page, marker in [(page, "") for page in PROGRAM_PAGES] + MARKED_PROGRAMS:
+        pathlib.Path("example.py").write_text(block(page, "python", marker))
         done = shell("python example.py")
-        passes = done.returncode == 0 and is_same_output(done.stdout, block(page, "text"))
-        report.check(f"the program of {page}.md prints what the page shows", passes, "" if passes else done)
+        passes = done.returncode == 0 and is_same_output(done.stdout, block(page, "text", marker))
+        name = f"{page}.md ({marker})" if marker else f"{page}.md"
+        report.check(f"the program of {name} prints what the page shows", passes, "" if passes else done)
 
 
 def walkthrough(report: Report) -> None:
-    for name in ("shop.py", "customer.py"):
-        pathlib.Path(name).write_text(block("README", "python", f"file: {name}"))
-    done = step("credentials")
-    report.check("the credentials are created", done.returncode == 0, done.stderr if done.returncode else "")
-    with contextlib.ExitStack() as stack:
-        workers = [
-            stack.enter_context(background(line)) for line in block("README", "bash", "run: workers").splitlines()
-        ]
-        poll(SOON, lambda: shell("posthouse queue workers acme/quote").stdout.count("healthy") == 2, 0.5)
-        output = step("call").stdout
-        report.check(
-            "two workers serve the call", all(word in output for word in ("cents=500", "shop-1", "shop-2")), output
-        )
-        error = step("failure").stderr
-        report.check("the planted call fails", is_same_output(error, block("README", "text", "run: failure")), error)
-        os.environ["ID"] = CALL_ID.search(error)[0]
-        timeline = step("timeline").stdout
-        report.check("the timeline names the worker", re.search(r"shop-\d, attempt 2", timeline))
-        report.check("the log has the faulty line", "PRICES[call.input.product]" in step("log").stdout)
-        report.check("a tenant can read the timeline", "attempt 2" in shell(block("debugging", "bash")).stdout)
-    report.check("the workers exit with 0 on SIGTERM", all(worker.returncode == 0 for worker in workers))
+    done = shell(f"PYTHON=python '{SHOP}/run.sh'")
+    steps = dict(re.findall(r"^== ([^\n]+)\n(.*?)(?=^== |\Z)", done.stdout, re.M | re.S))
+    if not report.check("examples/shop/run.sh succeeds", done.returncode == 0, done if done.returncode else ""):
+        return
+    output = steps["Call the skill, and list its workers"]
+    report.check(
+        "two workers serve the call", all(word in output for word in ("cents=500", "shop-1", "shop-2")), output
+    )
+    error = steps["Order something that the shop does not sell"]
+    report.check("the planted call fails", is_same_output(error, PLANTED_FAILURE), error)
+    timeline = steps["Read the call's timeline as the operator"]
+    report.check("the timeline names the worker", re.search(r"shop-\d, attempt 2", timeline))
+    report.check("the log has the faulty line", "PRICES[call.input.product]" in steps["Find the traceback"])
+    is_quoted = block("debugging", "bash") in (SHOP / "run.sh").read_text()
+    report.check("a tenant can read the timeline", is_quoted and "attempt 2" in steps["Read it as the tenant"])
+    report.check("the workers exit with 0 on SIGTERM", steps["Stop the workers"].count("exited with 0") == 2)
 
 
 def deployment(report: Report) -> None:
@@ -125,6 +122,7 @@ def gateway(report: Report) -> None:
 
 
 def tests(report: Report) -> None:
+    shutil.copy(SHOP / "shop.py", ".")
     pathlib.Path("test_shop.py").write_text(block("testing", "python"))
     done = shell("PYTEST_DISABLE_PLUGIN_AUTOLOAD=1 python -m pytest -q test_shop.py")
     report.check("the tests of testing.md pass", done.returncode == 0, done.stdout[-1500:] + done.stderr)
