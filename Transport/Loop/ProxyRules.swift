@@ -1,4 +1,5 @@
-/// Decides which connections go through a proxy, from the variables that curl and httpx read (docs/agents/networks.md). Pure.
+/// Decides which connections go through a proxy, from the variables that curl and httpx read. Pure.
+/// docs/reference/variables.md describes them.
 public struct ProxyRules: Sendable {
   private var secure: Result<HttpProxy, SocketError>?
   private var plaintext: Result<HttpProxy, SocketError>?

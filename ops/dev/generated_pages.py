@@ -1,4 +1,4 @@
-"""What the generators of the references for Python, C and the gateway share."""
+"""What the generators of the references share."""
 
 import argparse
 import pathlib

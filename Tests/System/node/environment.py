@@ -54,9 +54,13 @@ def preloaded(report: Report, programs: str, folder: str) -> None:
 
 
 def agents_variables(report: Report, programs: str, folder: str) -> None:
-    page = (ROOT / "docs/reference/variables.md").read_text().partition("## The command line")[0]
+    reference = (ROOT / "docs/reference/variables.md").read_text()
+    page = reference.partition("## The command line")[0]
     names = re.findall(r"^\| `(POSTHOUSE_\w+)`", page, re.MULTILINE)
     report.check("the reference lists the variables", "POSTHOUSE_URL" in names)
+    known = re.search(r"otherVariables = \[(.*?)\]", (ROOT / "Base/Settings/NodeSettings.swift").read_text(), re.DOTALL)
+    missing = [name for name in re.findall(r"\w+", known[1]) if f"`{name}`" not in reference]
+    report.check("it has every variable that a node leaves to others", not missing, missing or "")
     line = [f"{programs}/posthouse", "config", "show", "--origin"]
     plain = run(line, {"HOME": folder})
     shared = run(line, {"HOME": folder, **dict.fromkeys(names, "false")})
