@@ -1,6 +1,8 @@
 import Base
 
 /// The name and the version that a worker states, for operators. The relay decides nothing by them.
+/// The version is the start of the skill's, followed by the library's, as in `1.4.2 (posthouse 0.5.0)`. The worker of an
+/// unlisted skill states only the library's.
 package struct WorkerLabel {
   /// The relay cuts a name to 128 bytes and a version to 64. These bounds leave space for the host and the library.
   private static let agentBytes = 48

@@ -166,7 +166,14 @@ class Agent(AgentBase, CallMethods):
 
         On SIGTERM it accepts no more calls, lets the running ones finish, and returns. The program then has 10 s
         to exit. All this requires the main thread, and a program that neither handles nor ignores the signal.
-        On Windows, Ctrl-Break takes the place of SIGTERM.
+
+        The process is terminated with the status 143 if it runs on after those 10 s, if a blocked event loop keeps the
+        drain from beginning within ``grace`` plus 5 s, or if the drain outlasts ``grace`` plus 35 s. For more time,
+        handle the signal yourself and call ``close``.
+
+        On Windows, Ctrl-Break takes the place of SIGTERM, and the status is 149. Start the worker with
+        ``CREATE_NEW_PROCESS_GROUP``, and send it ``CTRL_BREAK_EVENT``. ``taskkill /F`` and ``Popen.terminate`` do not
+        drain it.
 
         Args:
             grace: Seconds for running handlers after SIGTERM. Then they are cancelled.

@@ -297,7 +297,8 @@ class AgentBase:
             callers: Other tenants that may call, or ``"*"`` for all.
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
-            concurrency: How many handlers this worker runs at a time.
+            concurrency: How many handlers this worker runs at a time. A cancelled handler counts until it has ended. A
+                thread that an async handler starts does not count, so make the handler a plain function to bound it.
             control_slots: How many calls with ``control=True`` this worker runs at a time, beside those. Such calls
                 interrupt or inspect other work. They are exempt from ``rate`` and ``max_running``, and any caller may
                 make one, so do only cheap work if ``Call.is_control`` is true.
@@ -316,7 +317,8 @@ class AgentBase:
                 regions long enough to outlast a region's failover.
             keep: Seconds for which the result of a call with a key is stored.
             idle_life: Seconds without workers, callers and stored calls after which the relay deletes the skill. None
-                means never.
+                means never. A caller counts for up to a minute after its last call, and a stored call includes a dead
+                letter and a result within ``keep``. The next worker creates the skill again.
             stream_input: Whether the handler reads the request from ``Call.parts``. Otherwise parts of bytes or of text
                 are joined in ``Call.input``, and other parts form a list.
             max_input: The largest request in memory, in bytes. With ``stream_input`` it applies to each part. Without,
@@ -326,7 +328,8 @@ class AgentBase:
             retry: Which exceptions are retried, and with what backoff. Without a policy only ``Retry`` is.
             attempt_timeout: Seconds after which an attempt is cancelled and retried. None sets no limit. Decoding and
                 checking the request count towards this time.
-            on_start: A function without arguments, plain or async, that runs before the skill gets calls.
+            on_start: A function without arguments, plain or async, that runs before the skill gets calls. If it
+                raises, the stop hooks of the earlier skills run, and ``start`` or ``serve`` raises the exception.
             on_stop: A function of the same kind that runs after the skill's handlers have ended, for up to 30 s.
             on_abort: A function of a ``Call``, plain or async, that undoes the saved state of a call that has not
                 succeeded. It runs after the call's children are cancelled, is retried, and may run more than once.

@@ -11,7 +11,10 @@ class SkillHealth:
     """Whether one skill is being served.
 
     Attributes:
-        state: ``serving``, ``starting``, ``disconnected``, ``refused``, ``stalled``, ``draining`` or ``stopped``.
+        state: ``serving``, ``starting``, ``disconnected``, ``refused``, ``stalled``, ``draining`` or ``stopped``. The
+            worker keeps trying while it cannot reach the relay (``disconnected``) or the relay refuses it
+            (``refused``). ``stalled`` means a blocked event loop. ``stopped`` includes a worker that has not started,
+            or has failed for good.
         reason: Why the skill is not being served. It is empty while the state is ``serving``.
     """
 

@@ -5,7 +5,26 @@ internal import Settings
 enum CredentialCreate: Command {
   static let form = CommandForm(
     "credential create",
-    "Create an agent's credential. It is one secret line with all that the agent needs.",
+    """
+    Create an agent's credential. It is one secret line with all that the agent
+    needs.
+
+    Without --url, the credential gets the addresses of the setting public.edges,
+    which outlast the nodes, or else nodes of every region. The command chooses no
+    address without TLS, except loopback. A credential lasts 10 years at most.
+
+    The new API key is bound to AGENT, and cannot create keys. If AGENT ends in *,
+    the key is not bound, and --publish and --read are refused. The key of
+    --tenant-key-file requires the scopes keys, channels, invites and tokens.
+
+    With --token-file, the issuer's rule must give the workload the name AGENT. A
+    key or a token that you supply keeps its own rights when it is used alone.
+    Without a node, the command uses this machine's copy of the policy, which
+    `posthouse policy show --root FILE` updates.
+
+    Any input file can be a pipe, or - for standard input. --out creates its file
+    with mode 0600.
+    """,
     arguments: [CommandArgument("AGENT")], options: CredentialOptions.common,
     examples: [
       "posthouse credential create translator --root acme.root --serve translate --out translator.cred",
@@ -20,7 +39,19 @@ enum CredentialCreate: Command {
 
 enum CredentialRenew: Command {
   static let form = CommandForm(
-    "credential renew", "Reissue a credential with a new expiry. Its shared secrets stay the same.",
+    "credential renew",
+    """
+    Reissue a credential with a new expiry. Its shared secrets stay the same.
+
+    The credential keeps whatever no option changes, and may have expired. --out
+    replaces FILE atomically, and refuses to overwrite any other file. If no node
+    can be reached, the relay learns of the renewal when the agent signs in.
+
+    A running agent adopts the renewed file. It signs in with a new API key, and
+    connects again if the URL or the CAs have changed. A removed skill loses its
+    running calls to other workers. To replace a CA, first renew with both the old
+    and the new one.
+    """,
     arguments: [CommandArgument("FILE")],
     options: CredentialOptions.common + CredentialOptions.changes,
     examples: ["posthouse credential renew translator.cred --root acme.root --out translator.cred"])
@@ -62,7 +93,12 @@ enum CredentialRotate: Command {
 enum CredentialShow: Command {
   static let form = CommandForm(
     "credential show",
-    "Show a credential without its secrets. Default: that of the environment, or of `posthouse dev`.",
+    """
+    Show a credential without its secrets. Default: that of the environment, or of
+    `posthouse dev`.
+
+    With -o json, the field `state` is valid, expiring or expired.
+    """,
     arguments: [CommandArgument("FILE", required: false)],
     examples: ["posthouse credential show translator.cred -o json"])
 

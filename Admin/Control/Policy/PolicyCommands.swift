@@ -6,7 +6,30 @@ internal import TrustMessages
 
 enum PolicyApply: Command {
   static let form = CommandForm(
-    "policy apply", "Sign a policy file. The command shows the difference before it applies it.",
+    "policy apply",
+    """
+    Sign a policy file. The command shows the difference before it applies it.
+
+    The file is TOML, as `posthouse policy show` prints it. It replaces the partners
+    and the callers, but undoes no revocation and lowers no generation. A policy
+    holds about 20,000 rules.
+
+    With `tenant`, the file is refused for another tenant's root. With `follows`, it
+    is refused if the policy has changed since `policy show` wrote that value. With
+    `require_certificates = true`, only agents with a credential can call or serve;
+    upgrade older SDKs first.
+
+    Each entry of `revoked` has an `agent`, which loses its credentials from before
+    `issued_before`, the one from `issued_at`, or else all for good. `partners` has
+    up to 8 root fingerprints for each tenant.
+
+    A table `skills.NAME` has all `callers`, each a name or a table with `who` and
+    `rate`. It can also have the active `generation`, and the `next_generation` that
+    is being distributed.
+
+    If every copy of the policy is lost, apply the file with --after-serial, and
+    repeat the revocations that it lacks.
+    """,
     arguments: [CommandArgument("FILE")],
     options: PolicyEditor.options + [Call.yes, PolicyEditor.force] + PolicyEditor.breaks,
     examples: ["posthouse policy apply acme.toml --root acme.root"])
@@ -28,7 +51,17 @@ enum PolicyApply: Command {
 enum PolicyPush: Command {
   static let form = CommandForm(
     "policy push",
-    "Upload this machine's copy of the policy. Use it after a restore, or to see that all nodes have it.",
+    """
+    Upload this machine's copy of the policy. Use it after a restore, or to see that
+    all nodes have it.
+
+    The copy is in ~/.config/posthouse/policies. The node's revocations stay. If the
+    restored policy has been changed meanwhile, the command shows the other changes
+    that you have to repeat.
+
+    Until the node has the policy, agents whose credentials name a later serial
+    wait.
+    """,
     options: PolicyEditor.options + [Call.yes] + PolicyEditor.breaks,
     examples: ["posthouse policy push --root acme.root"])
 

@@ -8,7 +8,21 @@ internal import Settings
 
 enum PolicyRevoke: Command {
   static let form = CommandForm(
-    "policy revoke", "Revoke an agent. Its streams close, and its stored jobs are cancelled.",
+    "policy revoke",
+    """
+    Revoke an agent. Its streams close, and its stored jobs are cancelled.
+
+    The revocation covers the agent's credentials so far, their renewals and its API
+    keys. It does not cover a shared API key that you have put into a credential. It
+    reaches peer clusters, but a region that is cut off applies the policy that it
+    has.
+
+    A call whose state the agent has saved is cancelled, and the skill's abort hook
+    does not run.
+
+    To let the agent in again, use `posthouse credential rotate`. `credential
+    create` makes a new holder of the name, who cannot find the former one's calls.
+    """,
     arguments: [CommandArgument("AGENT", required: false)],
     options: PolicyEditor.options + [
       CommandOption(
@@ -69,7 +83,19 @@ enum PolicyUnrevoke: Command {
 
 enum PolicyAdmit: Command {
   static let form = CommandForm(
-    "policy admit", "Let an agent or a partner call a skill.",
+    "policy admit",
+    """
+    Let an agent or a partner call a skill. WHO is NAME or TENANT/NAME, and may end
+    in *.
+
+    Without --only, a skill's first list also names all who could call before. If an
+    operator has exported the skill to a peer cluster, write the first list with
+    `posthouse policy apply`.
+
+    Names are compared byte by byte, and only those of your own agents are checked
+    for typing errors. A name with a slash requires its tenant, as in acme/team/ada.
+    A rate is shared by all agents of WHO, and further calls fail with `overloaded`.
+    """,
     arguments: [CommandArgument("WHO")],
     options: PolicyEditor.options + [
       skillOption,
