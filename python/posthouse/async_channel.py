@@ -61,7 +61,8 @@ class Channel:
         """Waits for the next message.
 
         A message counts as read when this task asks for the next one, or at a clean ``close``. Another task's call
-        counts only once this task has ended.
+        counts only once this task has ended. If this task fails or is cancelled, its message goes to the next task that
+        asks. Cancelling a task that waits loses nothing.
 
         Args:
             timeout: Seconds to wait. None waits without a limit.
@@ -365,7 +366,11 @@ class Channel:
         """Ends the channel here; the agent stays a member.
 
         The messages that the program got last count as read, unless an exception is under way, or the thread or task
-        that got them has failed or was cancelled. Then they come again.
+        that got them has failed or was cancelled. Then they come again. They also do if another thread or task still
+        handles them 1 s after the close began, or if a posted message is not confirmed.
+
+        A normal exit of the interpreter counts as a close, but a ``SystemExit`` other than that of ``sys.exit(0)``
+        does not. Nor does the exit count for the messages of a daemon thread.
 
         Args:
             timeout: Seconds to wait for messages that are still on their way to the relay.

@@ -409,7 +409,11 @@ class Channel:
         """Ends the channel here; the agent stays a member.
 
         The messages that the program got last count as read, unless an exception is under way, or the thread or task
-        that got them has failed or was cancelled. Then they come again.
+        that got them has failed or was cancelled. Then they come again. They also do if another thread or task still
+        handles them 1 s after the close began, or if a posted message is not confirmed.
+
+        A normal exit of the interpreter counts as a close, but a ``SystemExit`` other than that of ``sys.exit(0)``
+        does not. Nor does the exit count for the messages of a daemon thread.
 
         Args:
             timeout: Seconds to wait for messages that are still on their way to the relay.
