@@ -205,6 +205,14 @@ int64_t posthouse_messages(int64_t channel, int32_t most);
 //
 // Events have the fields of the `version` that `open_port` was given: pass POSTHOUSE_VERSION. The default is 6. A newer event
 // only follows a newer command.
+//
+// The simplest worker sends only SERVE. It is never treated as stalled, and a call whose lease is lost stops counting against its
+// concurrency at once. Its END on a lease means that the call has not begun, so once the handler has started, it sends RETRY.
+//
+// To get stall detection, backoff and attempt timeouts, a worker sends SUPERVISE too. It reads events in the loop that starts
+// its handlers, ignores HEARTBEAT, and calls posthouse_port_begin before each handler. When the handler has ended, the worker
+// sends its last piece, FAIL, RETRY or END, even after a FAILED event. It checks a LEASE's answer against `answer_schema` before
+// the handler runs.
 
 enum { POSTHOUSE_FRAME_HEAD_BYTES = 19, POSTHOUSE_PIECE_BYTES = 1 << 20 };
 

@@ -55,7 +55,28 @@ struct CallRequest: Sendable {
 
 enum CallCommand: AgentCommand {
   static let form = CommandForm(
-    "skill call", "Call a skill and print the result. The request is REQUEST or standard input.",
+    "skill call",
+    """
+    Call a skill and print the result. The request is REQUEST or standard input.
+
+    The request and the result can each have 1 GiB, and are held in memory unless
+    the result is streamed. The variables TRACEPARENT, TRACESTATE and BAGGAGE reach
+    the handler.
+
+    A pipe or a file gets the exact bytes of the result, and a line break after each
+    JSON value. A terminal gets only UTF-8, with visible control characters. With -o
+    json, the result is an object with `type` (text, json or bytes) and `value`
+    (bytes in Base64), and each line of standard error is an object, with `call_id`
+    and a handler's `type` and `data`.
+
+    A question is asked at the terminal while the deadline runs, and Ctrl-D exits
+    with 4. Without a terminal, in the background or with -o json, a question fails
+    the call. A stop signal, or a closed pipe under --stream, cancels a call without
+    a key.
+
+    The command has its state in memory, so it pins no skill's key for the next
+    command. To verify another tenant's skills, use `posthouse policy trust`.
+    """,
     arguments: CallRequest.arguments,
     options: CallRequest.options + FileOptions.options + [
       FileSaver.option, QuestionPrompt.option,
@@ -92,7 +113,13 @@ enum CallCommand: AgentCommand {
 enum SubmitCommand: AgentCommand {
   static let form = CommandForm(
     "skill submit",
-    "Start a background call and print its key. The call is stored, and continues without this command.",
+    """
+    Start a background call and print its key. The call is stored, and continues
+    without this command.
+
+    If the command times out or is interrupted, the call may be stored. Submit it
+    again with the key that standard error shows, and there is only one call.
+    """,
     arguments: CallRequest.arguments,
     options: CallRequest.options + FileOptions.options + [
       CommandOption("--no-questions", "Nobody will answer: a question fails the call at once."),

@@ -7,7 +7,8 @@ let jobArguments: [CommandArgument] = [CommandArgument("SKILL"), CommandArgument
 
 enum StatusCommand: AgentCommand {
   static let form = CommandForm(
-    "skill status", "Show the state of the call with this key.", arguments: jobArguments,
+    "skill status", "Show the state of the call with this key. A failed call is no error.",
+    arguments: jobArguments,
     options: [.user, .answerTimeout] + AgentSource.options,
     examples: ["posthouse skill status render job-7"])
 
@@ -34,7 +35,13 @@ enum StatusCommand: AgentCommand {
 
 enum ResultCommand: AgentCommand {
   static let form = CommandForm(
-    "skill result", "Wait for a call and print its result.",
+    "skill result",
+    """
+    Wait for a call and print its result. The output is as for `skill call`.
+
+    If it cannot prompt for the answer to a question, the command prints how to
+    answer, and goes on waiting.
+    """,
     arguments: jobArguments,
     options: [
       .user, FileSaver.option, QuestionPrompt.option,

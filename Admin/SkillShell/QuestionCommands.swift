@@ -6,7 +6,14 @@ internal import Settings
 
 enum QuestionCommand: AgentCommand {
   static let form: CommandForm = CommandForm(
-    "skill question", "Wait until a call asks a question, and show it.", arguments: jobArguments,
+    "skill question",
+    """
+    Wait until a call asks a question, and show it. If the call has ended, exit with
+    6.
+
+    With -o json, the member `question` has its `id`, `value` and `schema`.
+    """,
+    arguments: jobArguments,
     options: [
       .user, FileSaver.option,
       CommandOption(
@@ -37,7 +44,13 @@ enum QuestionCommand: AgentCommand {
 
 enum AnswerCommand: AgentCommand {
   static let form: CommandForm = CommandForm(
-    "skill answer", "Answer a call's question. The answer is ANSWER or standard input.",
+    "skill answer",
+    """
+    Answer a call's question. The answer is ANSWER or standard input.
+
+    An answer that does not fit exits with 2, and the question stays open. If the
+    question is no longer open, the command exits with 6.
+    """,
     arguments: jobArguments + [
       CommandArgument("QUESTION_ID"), CommandArgument("ANSWER", required: false),
     ],

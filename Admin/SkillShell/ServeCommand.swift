@@ -8,7 +8,28 @@ internal import ShellProcess
 enum ServeCommand: AgentCommand {
   static let form = CommandForm(
     "skill serve",
-    "Serve a command as a skill. COMMAND runs for each call: it reads the request, and its output is the result.",
+    """
+    Serve a command as a skill. COMMAND runs for each call: it reads the request,
+    and its output is the result.
+
+    The command runs in this directory, without a terminal and without the worker's
+    secrets in its environment. It gets a file as that file's JSON object. Each line
+    of its standard error is logged, and the last one goes to the caller of a failed
+    command.
+
+    The call is retried after the exit status 75, after death by SIGTERM or SIGKILL,
+    and if the command cannot be started. After the last attempt, the error's type
+    is TemporaryFailure. Any other failure has the type CommandFailed, with the
+    `status` or the `signal` in its data.
+
+    At a cancellation or a timeout, the command's process group gets SIGTERM, and
+    SIGKILL within 2s. Its background processes are killed after its exit, and all
+    of them die with the worker. A process that leaves the group, as by setsid or
+    timeout, is not killed.
+
+    A first stop signal drains the worker, and a second one stops the commands.
+    Their calls go to other workers.
+    """,
     arguments: [CommandArgument("NAME"), CommandArgument("-- COMMAND...")],
     options: [
       CommandOption("--description", value: "TEXT", "What the skill does, for the catalogue."),
@@ -17,8 +38,9 @@ enum ServeCommand: AgentCommand {
       CommandOption(
         "--example", value: "TEXT", "An example request; may be given again.", repeats: true),
       CommandOption("--version", value: "TEXT", "The skill's version."),
-      CommandOption("--input-schema", value: "FILE", "A JSON Schema that requests must fit."),
-      CommandOption("--output-schema", value: "FILE", "A JSON Schema that describes the results."),
+      CommandOption(
+        "--input-schema", value: "FILE", "A JSON Schema that requests must fit, within 64MiB."),
+      CommandOption("--output-schema", value: "FILE", "A JSON Schema of results; not enforced."),
       CommandOption("--unlisted", "Leave the skill out of the catalogue."),
       CommandOption(
         "--caller", value: "TENANT", "Another tenant that may call, or *; may be given again.",
@@ -27,11 +49,12 @@ enum ServeCommand: AgentCommand {
       CommandOption(
         "--result", value: "text|json|bytes",
         "Default: json with an output schema, text if it is UTF-8, otherwise bytes."),
-      CommandOption("--stream", "Send each line of the output at once; bytes go in blocks."),
+      CommandOption(
+        "--stream", "Send each flushed line at once. For bulk data, --result bytes sends blocks."),
       CommandOption(
         "--max-size", value: "SIZE",
-        "Of a request or a result that is not streamed. Default: 64MiB."),
-      CommandOption("--concurrency", value: "N", "Commands at a time. Default: 16."),
+        "Of a request or a result that is not streamed, and of a line of JSON. Default: 64MiB."),
+      CommandOption("--concurrency", value: "N", "Commands at a time: 1 to 128. Default: 16."),
       CommandOption(
         "--rate", value: "N", "Starts per second, over all workers. Default: no limit."),
       CommandOption(

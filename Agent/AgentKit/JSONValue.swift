@@ -1,6 +1,7 @@
 internal import FoundationEssentials
 
 /// Any value of JSON, for fields that belong to somebody else.
+/// A number is a `Double`, so a call refuses a 64-bit integer that would be rounded. Decode such an id as `Int64`.
 public enum JSONValue: Codable, Sendable, Equatable {
   case null
   case bool(Bool)

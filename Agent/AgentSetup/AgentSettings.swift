@@ -54,6 +54,7 @@ public struct AgentSettings: Sendable {
   public var carrier: CarrierChoice?
   /// Whether the channels that this agent creates require verified members. It then joins only such channels, and only by a
   /// Welcome that proves an invitation's secret or is signed by a key that `Agent.trust` was given.
+  /// Settings from a credential, `fromEnvironment` or `locate` have this set. Without it, a dishonest relay can join.
   public var requiresVerified = false
   /// How often the agent commits new keys in each open channel and queue, to a precision of some seconds; nil: never.
   public var keyUpdateInterval: Duration? = .seconds(86_400)

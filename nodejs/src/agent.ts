@@ -86,7 +86,19 @@ const NAMED_SKILLS = 10;
 
 /**
  * An agent that calls skills, serves them, and talks in channels. A skill's name is `tenant/skill`, or `skill` in the agent's
- * own tenant. A request or a result is bytes, text or a value of JSON; a generator or an async iterable is sent in parts.
+ * own tenant. A request or a result is bytes, text or a value of JSON; a generator or an async iterable is sent in parts. Do
+ * not modify a request until the call's promise has settled.
+ *
+ * A value that JSON would damage throws a `TypeError` that names its field. That applies to a `Map`, a `Set`, an `Error`, a
+ * `RegExp`, a promise, a function, a symbol, nested bytes, `NaN`, `Infinity`, an invalid `Date`, and `undefined` in an array. A
+ * field that is `undefined` is omitted, and an object with `toJSON` is sent as what that returns. An instance of a class is
+ * sent as its public fields, and is refused if it has only methods, or if a getter returns the private field of its name.
+ *
+ * A `bigint` is sent as an integer if it is beyond `Number.MAX_SAFE_INTEGER`, and is refused otherwise. An integer arrives as a
+ * `bigint` if a `number` would print other digits. A string with half a surrogate pair has no UTF-8, so a call sends it as
+ * JSON, and a channel refuses it.
+ *
+ * If the WebAssembly module crashes, calls and `serve` reject with the code `internal`. Close the agents, and open them again.
  */
 export class Agent {
   /** Identifies this process's key to other agents. */
@@ -259,6 +271,10 @@ export class Agent {
   /**
    * Serves until the agent is closed, or has drained after a SIGTERM for which the program has no listener. Rejects when a
    * skill fails, or the signal aborts: then handlers get no grace. After such a SIGTERM the program has 10 s to end.
+   *
+   * The process exits with the status 143 if it still runs then, or if its event loop stays blocked throughout the grace
+   * period. On the WebAssembly module, only Deno with `--allow-run` can stop a blocked process, so elsewhere the supervisor has
+   * to kill it. In a worker thread, which gets no signals, call `close` yourself.
    */
   async serve(options: ServeOptions = NONE): Promise<void> {
     const { signal, graceMs = GRACE_MS } = checkOptions(options, { signal: "signal", graceMs: "time" });

@@ -58,7 +58,9 @@ export class Retry extends Error {
 
 /** A handler throws this, or a subclass, to fail its call with data for the caller. */
 export class HandlerError extends Error {
-  /** A value of JSON, of at most 64 KiB. */
+  /**
+   * A value of JSON, of at most 64 KiB. If it cannot be sent, the error arrives without it, and its message says why.
+   */
   readonly data?: unknown;
 
   constructor(message: string, options: { data?: unknown; cause?: unknown } = NONE) {

@@ -49,7 +49,13 @@ function guessMediaType(data: Uint8Array, name: string): string {
   return SIGNATURES.find(([, signature]) => signature.test(start))?.[0] ?? ENDINGS[ending] ?? "application/octet-stream";
 }
 
-/** Bytes with a name and a media type, in a request, a result, a question, an answer or a state. Text becomes UTF-8. */
+/**
+ * Bytes with a name and a media type, in a request, a result, a question, an answer or a state. Text becomes UTF-8.
+ *
+ * A standard `File` is accepted as a whole request, result, part or answer. Inside another value, in a `group`, and for a
+ * `Blob`, convert it with `CallFile.from`. An object with further fields or invalid Base64 arrives as a plain object, so check
+ * `instanceof CallFile` if you do not trust the sender.
+ */
 export class CallFile {
   /** The JSON Schema of a file, for use inside other schemas. */
   static readonly schema: object = {

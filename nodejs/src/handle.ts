@@ -23,7 +23,10 @@ export interface CallOptions extends WaitOptions {
   traceparent?: string;
   /** The vendors' part of the W3C trace context. */
   tracestate?: string;
-  /** W3C baggage for the handler. */
+  /**
+   * W3C baggage for the handler. By default, OpenTelemetry's baggage is sent if the program has registered a tracer provider, a
+   * context manager and a propagator for W3C Trace Context and Baggage. A partner's worker gets it too, unless you pass `""`.
+   */
   baggage?: string;
   /** The address of the only worker that may run the call. If that worker is gone, the call rejects with `worker_gone`. */
   worker?: string;

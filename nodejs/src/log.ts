@@ -18,7 +18,11 @@ let logger = ({ level, agent, text, error }: LogEvent): void => {
 };
 const events = new Feed("events", (event: LogEvent) => event.agent);
 
-/** Replaces the default logger, which writes warnings to standard error. */
+/**
+ * Replaces the default logger, which writes warnings to standard error. If the package is loaded several times, as by Jest,
+ * each instance's logger gets the events of its own agents. A blocked event loop is still reported on standard error, because
+ * no logger can run.
+ */
 export function setLogger(listener: (event: LogEvent) => void): void {
   logger = check(listener, "function", "the logger");
 }

@@ -105,7 +105,11 @@ type Produced<Output> = Output | AsyncIterable<Output> | IterableIterator<Output
 export type Handler<Input = unknown, Output = unknown, State = unknown> =
   (call: Call<Input, State>) => Produced<Output> | PromiseLike<Produced<Output>>;
 
-/** Which errors of a handler lead to another attempt, and when. In the last attempt the caller gets the error. */
+/**
+ * Which errors of a handler lead to another attempt, and when. In the last attempt the caller gets the error. An
+ * `AggregateError` is retried only if every error inside it would be. It uses up an attempt if any of them would, and the
+ * longest `afterMs` among them applies.
+ */
 export interface RetryPolicy {
   /** Classes of errors, or a predicate; by default refused, reset and broken connections. */
   on?: readonly (abstract new (...args: never[]) => unknown)[] | ((error: any) => boolean);
@@ -147,7 +151,11 @@ export interface SkillOptions<State = unknown> {
   version?: string;
   /** Example requests: text or values of JSON. A search matches their words too. */
   examples?: readonly unknown[];
-  /** A JSON Schema, as a value or as text. A request that does not fit fails with `invalid_request` before the handler runs. */
+  /**
+   * A JSON Schema, as a value or as text. A request that does not fit fails with `invalid_request` before the handler runs. The
+   * check runs on the event loop, so set `maxInput` if you do not trust your callers. A schema that cannot be enforced is a
+   * `TypeError`.
+   */
   inputSchema?: object | boolean | string;
   /** The JSON Schema of results. It is published, and results are not checked against it. */
   outputSchema?: object | boolean | string;

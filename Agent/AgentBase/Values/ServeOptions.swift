@@ -47,6 +47,7 @@ public struct ServeOptions: Sendable {
   public var attemptTimeout: Duration?
   /// On SIGTERM the worker takes no more calls, and `serve` returns once the running ones have ended. The process then has 10
   /// seconds to exit before the signal ends it. A program that handles or ignores SIGTERM is left alone.
+  /// If handlers or hooks hang, the process is terminated 45 seconds after `grace`. A second SIGTERM terminates it at once.
   public var drainsOnSigterm = true
   /// The time that running calls get after SIGTERM.
   public var grace = Duration.seconds(10)

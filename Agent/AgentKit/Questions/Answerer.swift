@@ -1,5 +1,6 @@
 /// Returns the answer to a question: any value but null. Its task is cancelled if the call moves on, as after another process's
 /// answer. If it throws, or its answer does not fit, the caller gets an error; a call with an idempotency key stays parked.
+/// An `AgentError` that it throws becomes the call's error, and any other error becomes `cancelled` with its text.
 public typealias QuestionHandler = @Sendable (Question) async throws -> any Encodable
 
 /// Answers the questions of one open call with the program's `QuestionHandler`.

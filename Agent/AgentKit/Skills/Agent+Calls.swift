@@ -137,6 +137,7 @@ extension Agent {
   public func drain(grace: Duration = .seconds(10)) async { await madeRouter?.drain(grace: grace) }
 
   /// The health of each worker. Any thread can read it, also while handlers block all tasks.
+  /// A worker counts as stalled while blocking code occupies all threads of Swift's cooperative pool.
   public nonisolated var health: [SkillHealth] { skills.health.all }
 
   /// For a worker's probe: whether the agent has workers, and all of them can get calls.

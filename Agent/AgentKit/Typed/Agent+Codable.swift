@@ -23,6 +23,10 @@ extension Agent {
 
   /// Serves a skill whose handler takes and returns values. A request that does not fit `options.inputSchema`, or does not
   /// decode, fails with `invalid_request` before the handler runs. All else is as in `serve` with payloads.
+  ///
+  /// The worker reads the whole request first, and refuses one above 64 MiB with `too_large`. The error of a request names the
+  /// field, unless an integer field gets a fraction or overflows, which `JSONDecoder` does not locate. To have that field
+  /// named, give it the type `integer` and bounds in the schema.
   public func serve<Input: Decodable & Sendable, Output: Encodable & SendableMetatype>(
     _ skill: String, _ options: ServeOptions = ServeOptions(),
     onServing: @Sendable (String) -> Void = { _ in }, onAbort: AbortHook? = nil,

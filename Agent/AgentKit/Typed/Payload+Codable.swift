@@ -4,6 +4,7 @@ internal import JsonSchema
 
 extension Payload {
   /// Encodes a `String` as text, `Data` as bytes, and any other value as JSON with dates of RFC 3339.
+  /// Keys are sorted, and `Data` inside JSON is Base64. A date that is decoded must have an offset.
   /// - Throws: `bad_request` for a value that has no JSON, such as an infinite number.
   public init(encoding value: some Encodable) throws(AgentError) {
     switch value {

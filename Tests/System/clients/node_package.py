@@ -250,7 +250,8 @@ def test_examples(p: Project) -> None:
     wrong = 'import { Agent } from "posthouse";\n// @ts-expect-error\nAgent.open("a", { apikey: "k" });\n'
     (p.folder / "wrong.cts").write_text(wrong)
     options = ["--strict", "--target", "es2022", "--module", "node16"]
-    p.run("tsc --strict accepts the examples, and no wrong option", "tsc", *options, *p.folder.glob("*.[cm]ts"))
+    sources = [*p.folder.glob("*.[cm]ts"), p.folder / "snippets/features.mts"]
+    p.run("tsc --strict accepts the examples, and no wrong option", "tsc", *options, *sources)
     for name, lines in [*EXAMPLES.items()] * 2:
         p.run(f"examples/nodejs/{name}.mts", "node", f"{name}.mjs", prints=lines)
     p.run("the package's README", "node", "README.mjs", prints="HELLO\n")
