@@ -80,4 +80,5 @@ def parse(page: str, text: str) -> Iterator[Block]:
 
 def all_blocks() -> list[Block]:
     pages = {str(path.relative_to(MANUAL).with_suffix("")): path for path in sorted(MANUAL.rglob("*.md"))}
+    pages["platforms"] = MANUAL.parent / "agents/platforms.md"
     return [block for page, path in (pages | MANUAL_SETUPS).items() for block in parse(page, path.read_text())]

@@ -37,6 +37,7 @@ def make_config() -> wasmtime.Config:
     config.memory_may_move = False
     if sys.platform == "darwin":
         # With Mach ports, wasmtime has aborted Python processes, and programs that start children.
+        # A program that uses wasmtime itself must set this option to false in its own engines too.
         config.macos_use_mach_ports = False
     if _ffi.machine == "x86_64":
         for feature in _RARE_X86_FEATURES:
