@@ -131,6 +131,7 @@ public struct PeerImports: Sendable {
   }
 
   /// `bytes` nil: the peer is of version 0.2.0 and has no records, so the export alone is listed.
+  /// It is then unverified and without workers, and even guests that the peer has revoked see it.
   private mutating func put(_ export: TrustExport, item bytes: [UInt8]?, mostBytes: Int)
     throws(Fault)
   {

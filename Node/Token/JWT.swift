@@ -16,6 +16,7 @@ public struct TokenClaims: Equatable, Sendable {
   /// Its key's: a stream is held to it without asking the tenant's node.
   public var binding: KeyBinding?
   /// The skills of its key or certificate when the token was issued. A node of 0.3.0 ignores the claim.
+  /// Such a node lets the key serve any skill that its patterns allow.
   public var skills: ServedSkills?
   /// The same for an exchanged token and its renewals; nil: the token is an API key's.
   public var session: UInt64?

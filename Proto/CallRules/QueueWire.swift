@@ -15,21 +15,33 @@ package struct QueueFeatures: Equatable, Sendable {
   package init(of config: QueueResponse) { revision = config.revision }
 
   /// From version 0.3.0: status, progress, outcomes, BEGIN, groups, delays, strict keys, uncounted retries and endorsements.
+  /// Without them, a call with a delay, an affinity key, a group or a strict key fails with `unimplemented`. Progress reports
+  /// and uncounted retries log a warning.
   package var hasJobs: Bool { revision >= 1 }
+  /// A caller without lanes uses only the main queue. One worker without them sends all of its skill's callers there.
   package var hasLanes: Bool { revision >= 2 }
   /// The renewals that are on their way when a lease is granted extend that lease.
   package var renewsUnnamedLeases: Bool { revision >= 2 }
   /// From version 0.4.0: budgets, a skill's limits, and pauses.
+  /// An older owner ignores limits and pauses, sets no failing worker aside, offers a refused call to no other release, and
+  /// retries only dead letters. An older worker states no limits, so its skill has none while its terms are the newest. An
+  /// older caller finds `retry_after` only in the error's message.
   package var hasLimits: Bool { revision >= 3 }
   package var erasesCalls: Bool { revision >= 4 }
   /// Policies, and new endorsements of a queue's newest key.
+  /// An older owner adds a key to the queue at each renewal of a credential, and a queue holds only 64. An older agent reads
+  /// no policy, and the relay judges it by the name that its API key is bound to.
   package var hasPolicies: Bool { revision >= 4 }
   /// Saved states, questions and answers.
+  /// With an older caller or owner a handler cannot ask, and with an older owner it cannot save.
   package var hasQuestions: Bool { revision >= 5 }
   /// Addressed calls and control calls.
   package var hasAddresses: Bool { revision >= 5 }
   /// From version 0.5.0.
+  /// With an older owner `on_abort` does not run, and only the worker that holds a parent cancels its children. An older
+  /// worker gets no call with open children or `on_abort`, but only an owner with this feature ensures that.
   package var hasLastTurns: Bool { revision >= 6 }
+  /// An older owner lists no jobs and gives users no separate turns. An older caller's jobs are in no list.
   package var listsJobs: Bool { revision >= 6 }
 }
 

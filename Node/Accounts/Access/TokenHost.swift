@@ -75,6 +75,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       at: node.clock.read())
     engine.receiveChannelSlots(node.regions.value.channelSlots)
     if engine.damagedRows > 0 {
+      // After a rollback this also counts the rows that a newer version has written. They stay unchanged on the disk.
       node.log.error("damaged token rows are not used", ["rows": .of(engine.damagedRows)])
     }
     adminTokens = AdminTokens(node)

@@ -160,6 +160,8 @@ package final class CallUsageStore: @unchecked Sendable {
       case .unreachable, .deadlineExceeded:
         reply(.failure(Fault(.unavailable, "\(place) does not answer")))
       case .unimplemented:
+        // A node of 0.3.0 counts no calls by skill. It charges them to the skill's tenant, and refuses no partner over its
+        // quota.
         reply(.failure(Fault(.unavailable, "\(place) must be upgraded to 0.4.0 or later")))
       default:
         reply(Result { () throws(Fault) in try AdminCallUsagePage(request: result.get().answer) })

@@ -150,6 +150,8 @@ package final class Admission: ClusterPart, @unchecked Sendable {
   }
 
   /// Migrates a ring of version 0.3.0. A slot cannot fail over just after getting new followers, so the cluster must be at rest.
+  /// Running calls finish in their old lanes, where dead letters stay available. Until the migration a node cannot lend its
+  /// lanes, so a restart in a region of one or two nodes interrupts the calls there.
   func retireSharedPools() {
     guard let keeper = metadata.keeper, keeper.head > 0, !isSealed, !isUpdatingVersion,
       keeper.now.ledger.canRetireSharedPools, isAtRest(keeper.now.ledger.current)

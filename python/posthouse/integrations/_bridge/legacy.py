@@ -4,7 +4,11 @@ A search replaces the address: the envelope names the worker, any other one answ
 tries a new affinity key. New keys prefer the caller's region, so a search can miss a worker in another one.
 
 A backlog at the worker replaces control slots. The relay counts the work in it as running, so that work is lost in a
-crash. Such a worker drains without retiring."""
+crash. Such a worker drains without retiring. An older client's sessions, subscriptions, pings and cancellations count
+for the skill's ``rate`` and ``max_running``.
+
+A worker of 0.2.0 has no sessions, serves no A2A card, and runs an MCP server's lifespan for every request. A client of
+0.2.0 does not stay with one worker, and its subscriptions and streams end at its timeout."""
 
 from __future__ import annotations
 
