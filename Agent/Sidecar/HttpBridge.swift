@@ -5,6 +5,9 @@ internal import Json
 internal import Loop
 
 /// The agent for programs that speak A2A over HTTP: its card, JSON-RPC and HTTP+JSON. Lives on the loop.
+///
+/// Without tokens, every caller sees the tasks of all callers. Only tasks since the daemon's start are visible, and a
+/// repeated message gets its earlier task only until the daemon exits.
 final class HttpBridge: HttpHandler {
   private let desk: A2ADesk
   private let cards: CardExchange

@@ -9,6 +9,9 @@ internal import Tasks
 /// Makes the tools of an MCP server skills of this agent: it starts the server, and answers tasks for its tools by calling them.
 /// A task stays in the inbox until its result is there, so that one whose daemon has ended is done by the next. Lives on the
 /// loop.
+///
+/// The result is one artifact with the tool's answer as JSON. A message with a file fails, and so does a task whose tool asks
+/// a question. If the server exits, its running tasks fail and the others wait for its restart.
 final class McpProxy: @unchecked Sendable {
   private struct Call {
     var taskID: String

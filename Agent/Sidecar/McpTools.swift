@@ -9,6 +9,9 @@ internal import Tasks
 
 /// The tools by which a model uses this daemon: it looks for agents and gives them tasks. Names and answers are AgentAnycast's.
 /// Lives on the loop.
+///
+/// `send_task` does not wait, so the model fetches the result with `get_task_status`. Every caller sends tasks in the agent's
+/// name, and sees the agent's peers.
 final class McpTools: @unchecked Sendable {
   private let nodes: NodeCalls
   private let calls: TaskCalls

@@ -7,6 +7,10 @@ internal import Tasks
 
 /// The counters and histograms of events, which `Figures` serves. Names are AgentAnycast's where it has them. Every label has a
 /// fixed set of values, and each series exists from the start, but for those of tools. Written on the daemon's loop only.
+///
+/// Unlike AgentAnycast's daemon, this one puts a task's `status` on `tasks_ended_total`, not on `tasks_total`. A task from
+/// the A2A or ANP port counts as `sent`, because the daemon sends it to its own agent. An outbound A2A task is `ok` once it
+/// is accepted.
 final class SidecarMetrics: Sendable {
   enum Direction: String, CaseIterable { case inbound, outbound }
   enum Flow: String, CaseIterable { case sent, received }

@@ -3,6 +3,9 @@ internal import Settings
 
 /// The names that AgentAnycast's daemon takes: its flags, variables and TOML keys. What this one does not do is refused by name
 /// when it is switched on: an agent that counts on a rule or a bridge must not run without it.
+///
+/// examples/compatibility/agentanycastd.toml explains the keys to users. The MCP and ANP ports default to loopback, unlike
+/// AgentAnycast's, because by default they do not authenticate their callers.
 enum SidecarSchema {
   static let schema = SettingSchema(
     [

@@ -276,6 +276,7 @@ final class TaskCalls: @unchecked Sendable {
 
 extension AnycastTask {
   /// The task with AUTH_REQUIRED as INPUT_REQUIRED and a flag.
+  /// An agent reports that status as the number 110. Its name appears over A2A, over MCP and with `status_of_task`.
   var published: AnycastTask {
     var task = self
     task.status = status.published

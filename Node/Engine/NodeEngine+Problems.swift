@@ -1,6 +1,7 @@
 public import Base
 
 // When the disk is full or a write failed: Skytale streams wait in order, callers are refused.
+// SLIM streams that publish to a group wait too. A stream that has waited for 10 s is closed.
 extension NodeEngine {
   /// The volume is below its minimum, or has room again.
   public mutating func receiveDisk(full: Bool, at now: Now) {

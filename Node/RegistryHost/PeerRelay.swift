@@ -5,8 +5,10 @@ import P2PHost
 
 /// The node as a relay for libp2p peers that nobody can dial (setting `p2p.listen`), on a loop of its own. It relays bytes that
 /// it cannot read, and shares nothing with channels and tokens but the process.
+/// A restart closes all circuits, and forgets the hash table's records. Peers reserve and publish again when they reconnect.
 package final class PeerRelay: @unchecked Sendable {
   /// In the data directory, in the form in which libp2p's programs keep their keys.
+  /// It determines the relay's peer id. To keep the id on a new directory, copy the file there before the first start.
   package static let keyFile = "peer.key"
 
   struct Facts: Sendable {

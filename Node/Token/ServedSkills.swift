@@ -4,6 +4,9 @@ public import Base
 ///
 /// The list has its own row behind the key's, and travels in the JWT's claim `serve`. A node of 0.3.0 ignores both, and accepts
 /// the key. The node at which a worker's stream enters checks the claim, and the tenant's node checks an export.
+///
+/// The list does not limit calling or inspecting. A key passes its list on to the keys that it creates, cannot give any key a
+/// skill outside it, and manages issuers only if the list has `*`. A restore brings back the backup's list.
 public struct ServedSkills: Hashable, Sendable {
   /// Bytes of the list and the key's binding together, so that a JWT stays under `Limits.jwtBytes`; more: `too_large`.
   static let bytes = 2_304

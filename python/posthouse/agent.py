@@ -269,6 +269,9 @@ class Agent(AgentBase, CallMethods):
     async def trust(self, name: str, tenant: str, fingerprint: str) -> None:
         """Pins the key of another agent as verified.
 
+        A name has one trusted fingerprint, and a second one replaces it with a warning. A trusted worker of the same
+        skill that has no configured skill secret receives this worker's secret, unless the queue is paused.
+
         Args:
             name: The other agent's name.
             tenant: The other agent's tenant.

@@ -294,7 +294,8 @@ class AgentBase:
             output_schema: A JSON Schema of results, in place of the annotation's. Results are not checked against it.
             listed: Whether the skill can be found. An unlisted skill publishes nothing, and is called by its name. It
                 still checks its requests.
-            callers: Other tenants that may call, or ``"*"`` for all.
+            callers: Other tenants that may call, or ``"*"`` for all of this cluster. If this is set and a policy
+                lists the skill's callers too, a caller must pass both.
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
             concurrency: How many handlers this worker runs at a time. A cancelled handler counts until it has ended. A

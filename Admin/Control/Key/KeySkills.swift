@@ -6,7 +6,9 @@ internal import Settings
 enum KeySkills: Command {
   static let form = CommandForm(
     "key skills",
-    "Show or replace the skills that an API key may serve and export. A credential sets them itself.",
+    "Show or replace the skills that an API key may serve and export. A credential sets them itself. "
+      + "A change applies to new tokens, so restart a worker that needs an added skill at once. Open streams, existing "
+      + "exports and keys that this key has created are not affected. To stop a key that is misused, revoke it.",
     arguments: [CommandArgument("KEY_ID")],
     options: [
       CommandOption(

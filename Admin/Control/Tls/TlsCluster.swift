@@ -9,7 +9,8 @@ internal import Settings
 enum TlsCluster: Command {
   static let form = CommandForm(
     "tls cluster",
-    "Create a CA and all node certificates, or renew those due.",
+    "Create a CA and all node certificates, or renew those due. "
+      + "A certificate is due if it is damaged, is from a former CA, differs from --host, or is past half of its lifetime.",
     options: [
       CertificateFiles.directoryOption,
       CommandOption("--name", value: "CLUSTER", "The cluster's name. Default: posthouse."),

@@ -7,7 +7,9 @@ internal import Settings
 /// Writes what a node needs, and nothing of it leaves the machine: ca.pem, node.pem, node.key.
 enum TlsIssue: Command {
   static let form = CommandForm(
-    "tls issue", "Issue a node's certificate and key from the cluster's CA.",
+    "tls issue",
+    "Issue a node's certificate and key from the cluster's CA. A renewal makes a new key, and keeps the node's id and "
+      + "name. For an existing node whose certificate is lost, pass --node-id.",
     options: [
       CertificateFiles.directoryOption,
       CommandOption(

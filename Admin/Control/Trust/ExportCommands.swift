@@ -8,7 +8,9 @@ internal import TrustMessages
 enum SkillExport: Command {
   static let form = CommandForm(
     "federation export",
-    "Let a peer's agents find and call a skill. With a policy, use `policy admit`.",
+    "Let a peer's agents find and call a skill. With a policy, use `policy admit`. "
+      + "An operator's export is permanent. One that a tenant makes with a bound or expiring key is withdrawn with that key, "
+      + "so repeat it with the new key before you revoke the old one. Dropping a tenant from --caller cancels its stored jobs.",
     arguments: [CommandArgument("QUEUE"), CommandArgument("PEER")],
     options: [
       CommandOption(

@@ -3,7 +3,17 @@ internal import TaskMessages
 internal import WellKnownMessages
 
 /// The fields of A2A that AgentAnycast's messages lack. They travel in a part's metadata under keys that begin with
-/// `a2a.`, which every daemon passes on and the published SDK can read and set (docs/compatibility/a2a.md).
+/// `a2a.`, which every daemon passes on and the published SDK can read and set.
+///
+/// - `a2a.message`, on a message's first part: its `metadata`, `extensions` and `referenceTaskIds`.
+/// - `a2a.request`, on a message's first part: the request's `metadata` and `tenant`.
+/// - `a2a.artifact`, on an artifact's first part: its `description`, `metadata` and `extensions`.
+/// - `a2a.task`, on the result's first part: the task's `metadata`.
+/// - `a2a.data`, `a2a.filename` and `a2a.json_keys` describe their own part. A caller's key with one of these names gets the
+///   prefix `a2a.key.`.
+///
+/// Content passes unchanged or is refused, with two exceptions. A2A 0.3 does not show the name or media type of a text or
+/// data part. A gRPC caller reads an integer beyond 2^53 as text.
 enum A2AAnnex: String {
   /// The data of a part as JSON, when a `Struct` does not hold it exactly.
   case data = "a2a.data"

@@ -10,6 +10,10 @@ internal import Tasks
 
 /// Gives tasks of the own agent to agents that are reached by URL, and tells the task engine what becomes of them, as an agent
 /// of this daemon would. Where a task is stands on the disk with it. Lives on the daemon's loop; calls have one of their own.
+///
+/// A server counts as down if it accepts no connection, does not answer, or answers 408, 429 or 5xx. A task then waits for
+/// `offline_queue_ttl`, also across restarts, but fails at once if the server no longer knows it. A server's artifacts reach
+/// the agent only when the task completes.
 final class A2ACaller: @unchecked Sendable {
   typealias Answer = (Result<AnycastTask, GrpcError>) -> Void
 

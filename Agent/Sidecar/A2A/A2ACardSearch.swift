@@ -5,6 +5,7 @@ internal import Loop
 
 /// Looks for the card of an agent at a URL, place by place, and chooses how the agent is called. A card that cannot be used is
 /// named; only a server that has none is called at the URL itself. Pure.
+/// The places are the URL's path and its root. A server without a card gets `message/send`, and then `tasks/send`.
 struct A2ACardSearch {
   enum Outcome: Equatable {
     case found(A2ARemote)

@@ -117,6 +117,7 @@ package final class DataPlaneSession: Session, GrpcHandler {
   }
 
   private func receivePublish(_ view: SlimView, _ bytes: UnsafeRawBufferPointer) {
+    // The cover traffic of skytale-sdk 0.5.2 is neither stored nor counted as usage.
     if unsafe isCover(view, bytes) {
       shard.counts.coverFrames &+= 1
       return

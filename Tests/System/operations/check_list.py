@@ -49,7 +49,7 @@ def main():
         report.check(f"{name} covers every line", "(posthouse_check_status)" in alerts[name])
     selected = set(re.findall(r'check="(.+?)"', " ".join(alerts.values())))
     report.check("the alerts select only lines that exist", selected <= listed, selected - listed or "")
-    pages = ("operating/runbooks/README.md", "compatibility/operating.md")
+    pages = ("operating/runbooks/README.md", "compatibility/slim.md")
     explained = {name for page in pages for name in re.findall(r"Posthouse\w+", (ROOT / "docs" / page).read_text())}
     report.check("each alert has a runbook", set(alerts) <= explained, set(alerts) - explained or "")
 

@@ -1,6 +1,10 @@
 """Calls to and from AgentAnycast agents, by way of an ``agentanycast.Node`` on ``agentanycastd``.
 
-Text is a text part, bytes are a raw part, and other values are JSON text. The bridge's process reads what passes."""
+Text is a text part, bytes are a raw part, and other values are JSON text. The bridge's process reads what passes.
+
+JSON text has the media type ``application/json`` and the metadata ``posthouse.json``, because ``agentanycast`` 0.7.3
+drops the content of data parts. Several parts arrive as a list, such as ``[{"text": "Hi"}, {"data": {"n": 1}}]``, with
+bytes in hex. So does a URL, and a request's only part if it has further metadata or another media type."""
 
 from __future__ import annotations
 
@@ -58,6 +62,9 @@ async def _has_streamed(node: Node, task_id: str) -> bool:
 def handler(node: Node, skill: str | None = None, *, peer_id: str | None = None) -> Handler:
     """``agent.skill("translate")(handler(node, "translate"))``: each call is a task for that skill, or that peer.
 
+    A task without artifacts has its final message as the result. A task that asks for input is cancelled, and the call
+    fails with the type ``RunInterrupted``. One that has only streamed artifacts fails the call with ``RunIncomplete``.
+
     Args:
         node: An ``agentanycast.Node``.
         skill: The id of the AgentAnycast skill that gets the tasks.
@@ -89,7 +96,7 @@ def handler(node: Node, skill: str | None = None, *, peer_id: str | None = None)
 def forward(node: Node, agent: Agent, skills: Mapping[str, str], timeout: float | None = CALL_SECONDS) -> None:
     """Answers the node's tasks by calls.
 
-    Every peer that reaches the node can so call these skills, as this agent.
+    Every peer that reaches the node can so call these skills, as this agent. Cancelling a task does not stop its call.
 
     Args:
         node: An ``agentanycast.Node``.

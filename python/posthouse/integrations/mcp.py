@@ -178,7 +178,8 @@ async def _serve(manager: SkytaleChannelManager | None, options: Options) -> Non
             access = AgentAccess(manager._core.requests)
         else:
             # Handles must work in every process. A manager's skill secret is in its locked database, whereas the
-            # replicas of an Agent share theirs.
+            # replicas of an Agent share theirs. This Agent is a further instance with its own key and pins, so workers
+            # that verify their callers require a credential.
             agent = Agent(agent_name(DEFAULT_NAME))
             cleanup.push_async_callback(agent.close, 0)
             access = AgentAccess(agent)

@@ -46,7 +46,13 @@ def _nobody(reason: str) -> ChannelError:
 
 
 class SkytaleA2AAdapter:
-    """Sends A2A messages in contexts, and tasks to agents that it finds by their skills."""
+    """Sends A2A messages in contexts, and tasks to agents that it finds by their skills.
+
+    A context is the channel ``TENANT/a2a/CONTEXT``. Tasks go through a queue for each worker, ``TENANT/tasks.PEERID``,
+    which the relay deletes an hour after its last use. A worker with a credential has that queue only if it may serve
+    ``tasks.*``. Without queues, or with ``requires_verified``, each task gets a channel that remains at the relay. If
+    the worker is killed during such a task, the task does not run again, and its sender gets a timeout.
+    """
 
     __module__ = "posthouse.integrations.a2a"
 

@@ -78,7 +78,9 @@ class Offer:
 class SkytaleClient:
     """An agent at a relay. Its keys and channels are in ``data_dir``; after a restart it goes on where it was.
 
-    Of two variables that are both set, ``SKYTALE_*`` goes before ``POSTHOUSE_*`` here.
+    Of two variables that are both set, ``SKYTALE_*`` goes before ``POSTHOUSE_*`` here. Agents can share
+    ``SKYTALE_DATA_DIR``: the first uses that directory, and the others its folder ``agents``. An agent that already
+    exists in its default directory stays there if only ``POSTHOUSE_DATA_DIR`` is set.
 
     Attributes:
         peer_id: The agent's id in the registry.

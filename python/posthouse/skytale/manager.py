@@ -40,6 +40,9 @@ class SkytaleChannelManager(MembershipByName):
     A channel that the agent stores is opened when its name is first used. Any other name raises
     ``UnknownChannelError``, which is a ``KeyError``.
 
+    The agent always uses a directory, even with a credential. Its state there is encrypted under the file
+    ``agent.key``. At ``posthouse dev``, a name outside the tenant ``dev`` is stored below ``dev/skytale/``.
+
     Attributes:
         peer_id: The agent's id in the registry.
         fingerprint: The fingerprint of the agent's key.

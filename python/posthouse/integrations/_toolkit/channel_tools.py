@@ -38,6 +38,7 @@ def one_line(text: str) -> str:
 
 
 def _quoted(text: str) -> str:
+    """A message is a JSON string on one line, so that one sender cannot forge another sender's line."""
     return one_line(json.dumps(text, ensure_ascii=False))
 
 
