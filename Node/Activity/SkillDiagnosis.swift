@@ -1,7 +1,12 @@
 public import AdminMessages
 import Base
 
-/// Says why a skill's calls are slow or fail. docs/internals/call-history.md gives the rules.
+/// Says why a skill's calls are slow or fail, for the command line, the console and `check`. It lists every cause that
+/// applies, and `Evidence` has the rule of each.
+///
+/// The relay does not know how long a handler should take, so `slowHandler` only says where the time goes, and a long
+/// stream gets it too. A frozen worker looks like a slow handler until its renewal is overdue, and like a missing worker
+/// once its connection has closed.
 public struct SkillDiagnosis: Sendable, Equatable {
   public enum Cause: String, CaseIterable, Sendable {
     case credential

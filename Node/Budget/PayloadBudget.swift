@@ -35,7 +35,16 @@ public struct PayloadBytes: Equatable, Sendable {
   }
 }
 
-/// Shares the memory for payloads in flight among tenants (docs/internals/payloads.md).
+/// Shares the memory for payloads in flight, a quarter of the node's limit, among tenants.
+///
+/// A piece comes either from a client or from the disk. Pacing these two therefore bounds the responses too, and a queue's
+/// engine knows nothing of it. A client is paced by deferring its ACKs, which stops its pieces and nothing else.
+///
+/// Streams count against their own tenant, and reads and entries against the queue's. So a slow caller of another tenant's
+/// skill never delays that tenant's reads. All tenants of a peer cluster count as one.
+///
+/// Pacing cannot bound a client that ignores its window, many `Attach` streams that each begin a large message, or many
+/// readers of one result. When the streams hold more than the whole budget, the largest tenant loses its largest streams.
 public struct PayloadBudget: Sendable {
   /// The least allowance. A stage that is below it takes another piece of any size.
   private static let leastAllowance: Int = 512 << 10

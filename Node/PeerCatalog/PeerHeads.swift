@@ -4,6 +4,10 @@ public import TrustMessages
 
 /// Follows one peer's `HeadFeed`, and decides which heads this cluster stores. The peer says which root a tenant has, as it also
 /// says who the tenant's agents are. A restore of the peer does not bring back an older policy of that root.
+///
+/// A peer sends the head of each tenant that names this cluster in its policy, exports to it, or has got an assertion for
+/// it in the last 15 days. A head of another root replaces the stored one, and tenants that trust only the old root then
+/// refuse the new one's agents. A head is removed when the peer's list lacks its tenant, or the peer is removed.
 public struct PeerHeads: Sendable {
   /// A page whose signatures are checked.
   public struct Page: Sendable {

@@ -3,6 +3,9 @@ import CallRules
 import ChannelMessages
 
 // A job that has failed keeps its request for as long as its error, so that an operator can retry it.
+//
+// A job that was cancelled, incomplete or damaged keeps no request. Compaction moves a kept request in the field
+// `retained`, which version 0.3.0 ignores.
 
 extension Call {
   /// Adds what a retry needs to the row with which this open call fails. `isRetryable` false: nobody wants it to run again.

@@ -3,6 +3,9 @@ import ChannelMessages
 
 // The pieces and the last progress report of a keyed call outlast the attempt that wrote them. A call without a key
 // has no later reader.
+//
+// An owner of version 0.3.0 ignores these fields, and trims the pieces. A later owner therefore drops an incomplete partial
+// result, and does not fail the call as `damaged`.
 
 extension Limits {
   /// Bytes of the progress reports of ended attempts, which a queue holds in memory. Further ones end with their attempts.

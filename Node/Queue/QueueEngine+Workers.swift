@@ -5,6 +5,12 @@ import Rights
 
 // Leases. A worker counts its lease from a stamp of its own clock that the engine had seen before it granted or renewed the
 // lease, and the engine counts from then. So the worker's lease ends first, and no two workers hold one call.
+//
+// A lease outlasts its worker's stream, as the worker may still be running. Its length is in the call's row and never
+// changes, so the worker and every later owner agree on it, whatever that owner's settings or version.
+//
+// The queue cannot tell whether a vanished worker had started its handler. Before a call's last attempt, the worker
+// therefore sends BEGIN and waits for its commit. Without that entry, the lease counts as never started.
 extension QueueEngine {
   func leases(of worker: UInt64) -> [Call] { table.leases[worker]?.values.sorted() ?? [] }
 

@@ -9,8 +9,12 @@ import Rights
 /// Its state is a log. A change takes effect in memory at once, and every later output waits until that entry is committed. So
 /// nobody hears of a change that a crash could undo, and an owner without a quorum says nothing.
 ///
-/// The host calls `load`, gives inputs, calls `advance` after each batch of them, and carries out `effects`. While `hasWork`, it
-/// also calls `work` between the inputs.
+/// The host calls `load`, gives inputs, calls `advance` after each batch of them, and carries out `effects`. While
+/// `hasWork`, it also calls `work` between the inputs. docs/internals/queues.md explains why no call is lost.
+///
+/// A plain call writes three entries: its request, its result and its removal. Its lease is a fourth, unless `writeLease`
+/// can add it to the request's entry. The caller asks for the removal with its next request, and `ResponseSender` delays a
+/// confirmation that nobody waits for, so a quick call takes four packets between the agents and the relay.
 public final class QueueEngine {
   final class Client {
     let identity: QueueClient

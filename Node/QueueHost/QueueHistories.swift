@@ -7,6 +7,9 @@ import Ownership
 import Queue
 
 /// The histories of one shard's queues: it holds those of the queues that have left memory, and keeps all within their budget.
+///
+/// An unloaded queue whose history is pushed out counts its completed calls from zero again in `queue ls`. The node's
+/// metrics lose nothing.
 final class QueueHistories {
   /// The memory of an ended call's record with its id and texts, and of a history without calls.
   static let callBytes: Int = 320

@@ -7,7 +7,7 @@ package import NodeCore
 import Ownership
 package import Queue
 
-/// The queues whose logs are channels of one shard (docs/internals/idle-skills.md). It passes inputs to its parts, and moves
+/// The queues whose logs are channels of one shard (docs/internals/queues.md). It passes inputs to its parts, and moves
 /// queues into and out of memory.
 package final class QueueHost: ShardQueues, @unchecked Sendable {
   /// Queues that advance at a turn's end without a look at the clock, and streams that attach, configure, renew or detach at

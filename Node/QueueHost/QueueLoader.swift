@@ -5,6 +5,9 @@ import Ownership
 import Queue
 
 /// Decides when the queues of one shard are loaded: a bounded number at a time, in turn among the tenants.
+///
+/// Each stored queue is loaded once after a start or a failover, in the background, for its listing and its first timer.
+/// Those loads pause while the catalogue is behind. A client's load waits neither for them nor for `StorageScanner`.
 final class QueueLoader {
   /// A load passes one gate to open its log, and another to read a large one. No client waits behind background loads.
   enum Gate: Int, CaseIterable {

@@ -5,6 +5,10 @@ import NodeCore
 import Queue
 
 /// The records of one shard's queues. It keeps the quota of skills, the budget of memory and the catalogue in step with them.
+///
+/// The first worker of a main queue takes a place in its tenant's quota. The host decides after it has read the log, so a
+/// stored skill always loads. New skills are refused once the tenant has used seven eighths of its share of memory, which
+/// leaves the rest for the calls of its skills.
 final class QueueTable {
   enum Scope {
     case all

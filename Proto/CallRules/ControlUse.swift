@@ -19,6 +19,9 @@ package struct ControlUser: Equatable, Sendable {
 }
 
 /// The control slots that are in use at one worker. The queue and the worker apply the same quota to them.
+///
+/// A caller is known by its name, so a tenant whose agents can choose their names is bound only by the tenant's share. A
+/// lease in a control slot counts as running for operators, so a queue's `running` can exceed its `slots`.
 package struct ControlUse: Sendable {
   package private(set) var slots: Int = 0
   /// The slots of each tenant and each caller.

@@ -10,8 +10,18 @@ enum Weight {
   case bulk
 }
 
-/// The place of a request or a response among the waiting messages of its attachment. docs/internals/sessions.md gives the
-/// reason for each rule.
+/// The place of a request or a response among the waiting messages of its attachment. A *barrier* holds up all later
+/// messages, renewals included, so there are only two. The rules have these reasons:
+///
+/// - A caller's request follows those of its call and its group, as the queue orders a group by arrival.
+/// - A caller's RENEW passes pieces, as it confirms only cancellations. It must not pass a CANCEL, or its fence would let a
+///   lane start a call that has moved.
+/// - RELEASE, RETRY and REJECT follow their lease's OUTPUT, so that the caller gets the partial result.
+/// - A worker's RENEW passes pieces, as it names each lease until the queue has confirmed that lease's end.
+/// - To a caller, STORED, ENDED and a question follow the call's DATA, as they refer to the result so far.
+/// - CONFIG passes a LEASE, as a queue keeps the keys of its open calls.
+/// - ENDED to a worker turns a waiting LEASE into DATA: no handler may start, but the queue needs the piece's credit back.
+/// - RENEWED without a count, as version 0.3.0 sends it, waits for each LEASE, or a draining worker would leave too early.
 package struct MessageOrder {
   enum Rule {
     /// The message passes all waiting ones.

@@ -6,6 +6,10 @@ import Base
 /// `slack`. Only a frame with a transfer number is acknowledged, and its ACK also covers the frames before it.
 ///
 /// The wait for a lost packet looks like queueing, so one agent uses only a part of a lossy link.
+///
+/// The window spans the whole path, because neither TCP nor HTTP/2 sees the buffers of a proxy. It has two costs. A new
+/// session needs a few round trips to reach its full rate. And when both directions of a slow path are full, each delays
+/// the other's ACKs: at 1 Mbit/s and 150 ms, the simulated link of `SessionTests` carries about 70 % of its rate.
 struct SendWindow {
   /// A frame that awaits its ACK.
   private struct Mark {

@@ -2,7 +2,7 @@ import Grpc
 import Http
 import NodeCore
 
-/// Keeps one tenant's streams and reads on one loop within its `PayloadShare` (docs/internals/payloads.md).
+/// Keeps one tenant's streams and reads on one loop within its `PayloadShare`. `PayloadBudget` gives the reasons.
 final class TenantPayloads {
   /// The time between reviews while a stream or a read waits, and otherwise.
   private static let busyPeriod: Interval = .milliseconds(10)

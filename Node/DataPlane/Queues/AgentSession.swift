@@ -6,8 +6,13 @@ package import NodeCore
 import Queue
 import SessionWire
 
-/// `posthouse.v1.QueueService/Session`: all attachments of an agent on one stream (docs/internals/sessions.md). No attachment
-/// pauses or ends the stream.
+/// `posthouse.v1.QueueService/Session`: all attachments of an agent on one stream (docs/specification/session.md). No
+/// attachment pauses or ends the stream. One that cannot go on holds its requests instead, and ends when they exceed their
+/// bound.
+///
+/// The key is checked once for the session, and a revocation or a drain ends the whole session. Each attachment has its own
+/// credit, and the tenant's `PayloadShare` bounds their sum. So a worker that starts on large backlogs in many queues is
+/// only slowed.
 package final class AgentSession: QueueSession, GrpcHandler {
   private let server: SessionServer
   private let number: UInt64

@@ -13,7 +13,9 @@ import Token
 /// One caller or worker at the node that it has reached: checks its rights, and leads its requests to the queue's owner.
 ///
 /// An attachment never changes its owner: it ends when its route changes, and the client attaches again. While the owner is
-/// down, the client gets heartbeats, which tell it that this node is not the cause (docs/internals/queue-faults.md).
+/// down, the client gets *heartbeats*: empty responses, which tell it that this node is not the cause. The client then
+/// stays here, and attaches again without a backoff. A node that is cut off (`PeerContact`) ends the attachment without a
+/// heartbeat, so that the client tries its next address.
 final class QueueAttachment: TrunkUser {
   private enum Way {
     case unopened

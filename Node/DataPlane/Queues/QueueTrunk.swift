@@ -17,6 +17,12 @@ protocol TrunkUser: ForwardedStream {
 
 /// Carries the attachments of one agent's session to one other node, in a session's frames. It opens with its first request, and
 /// closes with its last attachment.
+///
+/// Each PING of the agent goes once into each trunk. If a PING stays unanswered, the attachments get one heartbeat, which
+/// makes their idle workers renew.
+///
+/// A node of version 0.3.0 refuses the trunk. Each attachment then repeats its requests over a `QueuePipe`. The agent
+/// notices nothing, except that these workers cannot become idle.
 final class QueueTrunk: GrpcClientHandler {
   static let path: String = "/posthouse.cluster.v1.Cluster/QueueSession"
 

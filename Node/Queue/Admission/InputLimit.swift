@@ -2,8 +2,8 @@ import Base
 import CallRules
 import ChannelMessages
 
-// A queue stops storing a request that every worker would refuse for its size. The queue sees only sealed
-// pieces, so it leaves each doubtful case to the workers (docs/internals/dispatch.md).
+// A queue stops storing a request that every worker would refuse for its size. The queue sees only sealed pieces, so it
+// leaves each doubtful case to the workers, whose own check is the exact one.
 extension QueueEngine {
   /// Bytes that sealing adds to each piece: the nonce, the form and the tag.
   private static let sealingBytes = 29

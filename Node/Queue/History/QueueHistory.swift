@@ -4,7 +4,16 @@ public import Base
 import CallRules
 import ChannelMessages
 
-/// A queue's history for operators: docs/internals/call-history.md. It is not in the log, and no decision depends on it.
+/// A queue's history for operators. It has names, times and outcomes, and never a request, a result or a handler's error.
+///
+/// It is not in the log, and no decision depends on it. So a failover, a restart, a move of the slot and a loss of the
+/// quorum empty it. Open calls and dead letters are then still listed, the former with the event `reloaded`. A stored
+/// result is still found by its id, and has the outcome `unknown` unless it is an error, as the log lacks the worker's
+/// version.
+///
+/// A retry is an event, and no outcome. A job counts once, however often its result is read, and again after an operator's
+/// retry. A call that a lane hands back counts only in its next queue, and a refused submission nowhere. A run lasts until
+/// the queue has the last piece of the result, so it includes the network.
 public struct QueueHistory {
   typealias Totals = QueueFacts.Totals
 

@@ -3,6 +3,9 @@ import Base
 import ChannelMessages
 
 /// The calls that wait in their callers, as a skill has no key to seal them to before its first worker.
+///
+/// A caller's renewals name these calls, and nothing is written to the disk. Another tenant's caller is refused, and leaves
+/// no trace.
 struct UnsentCalls {
   private var calls: [(record: CallRecord, namedAt: Instant)] = []
   /// When a caller last asked for the skill; nil: none has, or a worker has come since.

@@ -6,6 +6,9 @@ import Codec
 ///
 /// The table calls `save` before a call or a page changes (copy on write). Each of them has the number of the last checkpoint
 /// that has saved it, or during which it was made.
+///
+/// A checkpoint has the configuration, the calls in memory, and which calls are left in each page. Its last entry, the
+/// *head*, names its parts.
 final class CheckpointWriter {
   private static let partBytes = 64 << 10
   /// The numbers of the places of one side's pieces in one message.

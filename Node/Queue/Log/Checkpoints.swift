@@ -1,6 +1,9 @@
 import Base
 
 /// Decides when a queue writes a checkpoint, and how far the newest one lets the log be trimmed.
+///
+/// The *floor* is the oldest entry that a checkpoint refers to, and the log is trimmed no further. A short log needs no
+/// checkpoint (`PagingSizes.tailBytes`).
 struct Checkpoints {
   /// A load from the checkpoint replays the entries from `start` on, and refers to those from `floor` on.
   struct Span {

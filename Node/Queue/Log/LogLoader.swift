@@ -13,7 +13,17 @@ enum SupplementKind: UInt8 {
 }
 
 /// Decides which entries a load reads, and in which order: the newest checkpoint, its parts, the keys of its pages, and the
-/// entries since (docs/internals/queue-loading.md). The loader holds the answer to one read at a time.
+/// entries since. The loader holds the answer to one read at a time.
+///
+/// Supplements hold nothing that the other entries lack, so a load can always do without its checkpoint. It then replays
+/// the whole log and pages calls out on the way, which takes no more memory, but time in proportion to the log's bytes.
+///
+/// - A checkpoint's head comes after all that it names. If a crash or a failover cuts the log's end, the load uses the
+///   checkpoint before, and ignores the pages that no checkpoint names.
+/// - A head names its own sequence, and is ignored at any other, as behind the gap that a lost disk leaves.
+/// - A checkpoint is ignored if the log was trimmed past its floor, as version 0.3.0 may do. That version reads supplements
+///   as empty entries, and loads all calls into memory.
+/// - After a missing or malformed supplement, the engine is discarded, and the next load replays the whole log.
 final class LogLoader {
   typealias Entry = (sequence: UInt64, bytes: [UInt8])
 

@@ -1,8 +1,21 @@
 import Base
 import ChannelMessages
 
-/// Sorts a queue's calls into lines, and decides which of them leave memory and when they return
-/// (docs/internals/queue-pages.md).
+/// Sorts a queue's calls into lines, and decides which of them leave memory and when they return. There are four kinds:
+///
+/// - One caller's or user's ready calls for the same workers, by age. They return when the line has no leader.
+/// - A long group, by place. Its calls return in the same way.
+/// - One tenant's delayed, parked and backing-off calls, by start. Each returns at its time.
+/// - Results, failed jobs and dead letters, newest first. Each returns at the end of its retention.
+///
+/// The front of each line stays in memory, and the calls behind it leave once they fill a page. Beyond
+/// `PagingSizes.callerLines`, further callers of a tenant share a line, and take turns only at its front. So do further
+/// users of a caller.
+///
+/// A million groups of one job must not need a million lines. So a grouped call is paged with its caller's other calls, and
+/// `PageTable` finds it by its group. Only a long group gets a line of its own. Calls that turn out to wait for their group
+/// stay in memory until the group fills a page. While memory is short and too many do, no further page with several groups
+/// is read, so other grouped jobs wait too. That takes thousands of groups whose first calls are delayed or back off.
 struct Lines {
   /// The state of the queue that decides how many calls stay in memory.
   struct Demand: Equatable {

@@ -4,7 +4,9 @@ import Digest
 
 /// The pages of a queue, and the indexes that find a paged call by its id or its group.
 ///
-/// The indexes have only hashes. A match is a candidate: whoever reads it pages the call in, whichever it is, and looks again.
+/// The indexes have only hashes. A match is a candidate: whoever reads it pages the call in, whichever it is, and looks
+/// again. A hash has 32 bits, so a new call is known to be new without a read, except for one in 1,400 when three million
+/// are stored.
 struct PageTable {
   typealias Slot = (page: Page, index: Int)
 

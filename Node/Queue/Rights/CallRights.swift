@@ -18,7 +18,9 @@ enum Admission: Equatable {
   }
 }
 
-/// A change of rights whose cancellations are under way. They go on even if the right is given back meanwhile.
+/// A change of rights whose cancellations are under way. They go on even if the right is given back meanwhile. So `policy
+/// unrevoke` saves only the jobs that no present owner has seen revoked. A call is judged again before its start, wherever
+/// the walk is.
 final class Withdrawal {
   let queue: QueueName
   fileprivate(set) var table: RightsTable
@@ -44,6 +46,10 @@ final class Withdrawal {
 }
 
 /// Gathers the facts of one queue for `RightsTable.decide`, and remembers its answer for each call in memory.
+///
+/// A call without a proved name matches only the rules for all agents of its tenant. The exception is a call from before
+/// the first policy of the skill's tenant, whose name may be inside the request. If any rule names its tenant, that call
+/// goes to a worker, which judges the name. A worker of version 0.3.0 runs it.
 final class CallRights {
   /// Further changes replace the last one that waits.
   private static let mostWithdrawals: Int = 16

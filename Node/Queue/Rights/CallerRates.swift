@@ -2,6 +2,9 @@ import Base
 import Rights
 
 /// A token bucket for each rule with a rate. A bucket holds the calls of one second, and at least one.
+///
+/// A stored submission takes one token, and a repeated one takes none. Without a token, the call ends with `overloaded` and
+/// the time until the next one. The buckets are not stored, so a new owner begins with full ones.
 struct CallerRates {
   private struct Bucket {
     let rate: Double

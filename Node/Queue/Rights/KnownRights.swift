@@ -1,8 +1,11 @@
 import Base
 public import Rights
 
-/// The policies and bans that the queues of one loop enforce (docs/internals/queue-rights.md). The queues share this object, so
-/// a change costs nothing for a queue that sleeps.
+/// The policies and bans that the queues of one loop enforce. The queues share this object, so a change costs nothing for a
+/// queue that sleeps.
+///
+/// Until a starting node has caught up on the rights, its queues neither start nor cancel calls by them, and refuse streams
+/// only as `unavailable`. The waiting calls then show the obstacle `stale_policy`.
 public final class KnownRights {
   /// The editions at which an account's policies or bans have last changed, and have last taken a right away.
   private struct Changes {

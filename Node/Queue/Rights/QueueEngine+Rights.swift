@@ -5,7 +5,19 @@ import Codec
 import CredentialMessages
 import Rights
 
-// A queue enforces policies and bans on its clients and its stored calls (docs/internals/queue-rights.md).
+// A queue enforces policies and bans on its clients and its stored calls (docs/internals/dispatch.md). A refused client's
+// stream is closed. The stored calls fare as follows:
+//
+// - A caller is revoked, banned or no longer listed: its open calls are cancelled, and its failed jobs and dead letters
+//   lose their requests.
+// - A caller's tenant is suspended, or the workers' `callers` omit it: its jobs wait, and running ones finish. If both
+//   hold, the jobs fail.
+// - A worker is revoked: its leases end as interrupted, and its terms give way to another worker's. A new owner does not
+//   know the parties of disconnected workers, so there such a lease has to expire.
+// - The author of a saved state is revoked: the call is cancelled, at the latest when it returns to memory.
+//
+// A certificate's expiry changes no stored call. Its streams stay for 60 s, in which a new call gets `token_expired`, and a
+// worker gets no new lease.
 extension QueueEngine {
   /// Whether a call may still start, if only after an operator's retry.
   public var hasStoredRequests: Bool { !table.sums.keyUses.isEmpty }

@@ -33,6 +33,9 @@ extension RightsTable {
 ///
 /// A rule that cancels a call also cancels its caller's older ones, so the earliest times stand for all calls of a caller. The
 /// exception is the revocation of a single credential.
+///
+/// Checkpoints and the stubs of unloaded queues store the roster. Beyond `mostCallers` there is none, and each stricter
+/// policy and each load then causes one scan of the pages.
 struct Roster {
   private struct Name: Hashable {
     let tenant: String

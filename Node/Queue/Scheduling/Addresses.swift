@@ -1,10 +1,15 @@
 import Base
 import ChannelMessages
 
-/// Finds the worker of each address, and decides when that worker is gone (docs/internals/dispatch.md).
+/// Finds the worker of each address, and decides when that worker is gone (docs/specification/addresses.md).
 ///
-/// An address is present, absent for a limited time, or gone. Time counts in ticks, which do not pass while the node is stalled.
-/// The log has no part of this state, so each new owner gives the workers that time again.
+/// An address is present, absent for a limited time, or gone. Time counts in ticks, which do not pass while the node is
+/// stalled. The log has no part of this state, so each new owner gives the workers that time again. A paged call that waits
+/// for a delay or an answer learns that its worker is gone only when it returns to memory.
+///
+/// No sibling can take an addressed call, so neither `Outliers` nor `Suspects` holds it back. A node of version 0.3.0
+/// ignores addresses, and offers a stored addressed call to any worker. A worker of 0.3.0 then makes it a dead letter, and
+/// a newer one with another address returns it.
 struct Addresses {
   /// Says whether addressed calls can wait for one worker.
   enum Reach { case unknown, present, stopping }

@@ -5,6 +5,9 @@ import ChannelMessages
 ///
 /// Hashing keys onto workers would move some whenever a replica joins. So each key has a route: a row in the log, which
 /// survives a failover and expires as a result does. A full table forgets a route by the clock (second chance) algorithm.
+///
+/// The first lease of a key writes its route. The key stays with that worker until the worker drains, stalls, falls silent,
+/// is set aside or does not accept a call.
 struct AffinityRoutes {
   /// The routes that a queue keeps while its tenant is short of memory.
   static let mostWhileShort = 4_096

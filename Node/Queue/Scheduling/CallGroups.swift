@@ -2,6 +2,8 @@ import Base
 import ChannelMessages
 
 /// The open calls of each group that are in memory, in the order of their places. Only a group's first call may run.
+///
+/// A worker holds a group's next call back for up to one lease while a cancelled handler of that group still runs there.
 struct CallGroups {
   private struct Member {
     let call: Call

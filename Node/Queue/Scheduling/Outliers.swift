@@ -34,7 +34,21 @@ struct WorkerRecord {
   }
 }
 
-/// Outlier detection: keeps calls from a worker that fails where its siblings do not (docs/internals/dispatch.md).
+/// Keeps calls from a worker that fails where its siblings do not. This is Envoy's outlier detection by consecutive
+/// failures, except that each worker is compared with its siblings. Each queue and lane judges by itself, in memory.
+///
+/// An error, a rejection and a counted retry are failures. So are a final refusal that no other release has made, and an
+/// attempt that reaches its deadline after three times the usual run time. `FailureStreak` has the numbers of these stages:
+///
+/// 1. Warm-up. Beside an established sibling or another release, a worker without a success gets only `warmUpCalls`.
+/// 2. Doubt. After several different calls have failed in a row, the worker gets one call at a time: a *probe*.
+/// 3. Set aside. Two probes have failed, and the streak is too unlikely at the failure rate of a sibling that mostly
+///    succeeds. Further probes follow after growing pauses.
+/// 4. Return. One success ends the streak, as does an attempt that runs much longer than the failures did.
+///
+/// Three rules keep sound workers in service. A worker is held back only while a sibling accepts the call and does not fail
+/// too. Failures are compared for the same callers. And the calls of one affinity key count once, as one session's bad
+/// requests all reach the same worker.
 struct Outliers {
   /// An unproven worker starts with so many calls for about one run, within these bounds. A broken one usually fails sooner.
   private static let warmUpCalls = 8

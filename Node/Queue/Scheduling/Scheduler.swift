@@ -3,8 +3,12 @@ import CallRules
 import ChannelMessages
 import Digest
 
-/// Decides which call runs next, and on which worker. It gathers the facts for `StartRule`, and orders the calls that
-/// the rule allows. docs/internals/dispatch.md gives the reasons.
+/// Decides which call runs next, and on which worker. It gathers the facts for `StartRule`, and orders the calls that the
+/// rule allows (docs/internals/dispatch.md).
+///
+/// Among the workers that may take a call, a free one of the caller's region goes first. A retry goes to the worker of its
+/// last attempt only if no other is free. A late call (`RunTimes`) yields to all others, but is never failed early, as the
+/// estimate may be wrong.
 final class Scheduler {
   /// Releases to which one call is offered; the last one's refusal is final.
   private static let mostRefusals = 8

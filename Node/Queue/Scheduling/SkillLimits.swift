@@ -3,6 +3,9 @@ import CallRules
 import ChannelMessages
 
 /// The limits that hold for all workers of a queue together, and how far they are used up.
+///
+/// `maxRunning` counts the leases, and for up to one lease the cancelled handlers that may still run. The stored terms have
+/// a handler's pause, the latest start and that count, so a failover can delay starts by seconds, but breaks no limit.
 struct SkillLimits {
   /// After a handler's pause one call runs, and twice as many after each step. Otherwise all slots would hit the provider's
   /// limit again at once.

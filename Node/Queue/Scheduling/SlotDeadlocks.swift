@@ -3,6 +3,9 @@ import CallRules
 import ChannelMessages
 
 /// Finds the nested calls that can never run, because the handlers that wait for them hold all the slots, or their group.
+///
+/// Nested calls go first within their tenant, as their parents hold slots. If that is not enough, the calls of the youngest
+/// blocked handler fail.
 struct SlotDeadlocks {
   static let reason =
     "the skill calls itself, and handlers that wait for such calls use all its concurrency, or hold the call's group"

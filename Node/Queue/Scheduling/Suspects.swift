@@ -2,10 +2,19 @@ import Base
 import CallRules
 import ChannelMessages
 
-/// Spreads the calls that have lost a worker, since one of them may have crashed it (docs/internals/queues.md).
+/// Spreads the calls that have lost a worker, since one of them may have crashed it.
 ///
-/// Each loss narrows the search for the guilty call sixteenfold. The suspicion then ends as TCP's slow start does: each suspect
-/// that proves harmless on a worker makes space for two more there. It proves so by its answer, or by outlasting its probation.
+/// Such a *suspect* goes to a worker without another suspect. That rule alone would run the 1,000 long calls of a killed
+/// worker one after the other, so after `Limits.queueApartSeconds` a suspect accepts others beside it. Each loss narrows
+/// the search for the guilty call sixteenfold. The suspicion then ends as TCP's slow start does: each suspect that proves
+/// harmless on a worker makes space for two more there. It proves so by its answer, or by outlasting its probation.
+///
+/// A fresh call could still crash a suspect's last attempt. After two losses, the worker of that attempt therefore gets no
+/// other ordinary call for up to half a lease (`Worker.reserve`), and gives its ordinary handlers a quarter of a lease to
+/// end. A control call reserves no worker.
+///
+/// Each queue and lane knows only its own suspects. So a poison call in one of them can use up the attempts of a control
+/// call in another.
 struct Suspects {
   /// By worker: the suspects that have answered since the queue last lost a worker.
   private var answered: [UInt64: Int] = [:]

@@ -6,6 +6,10 @@ import Codec
 ///
 /// A *mark* as the log's last entry has the start of that time, so that a new owner goes on counting. Each client's arrival
 /// appends an entry, which voids the mark.
+///
+/// So restarts do not postpone the expiry, and a skill that was served until a crash gets its whole idle life. The time for
+/// which the node was down counts. A stored result or a dead letter counts as a call. An unloaded queue is loaded first, so
+/// the decision never rests on its stub. A lane counts anew at each owner.
 public struct IdleLife {
   /// A mark is a tag and a varint.
   private static let markBytes: Int = 11

@@ -2,6 +2,10 @@ public import Base
 import ChannelMessages
 
 // Idle workers, and the decision that a queue needs no ticks. Each step of `receiveTick` has a condition here.
+//
+// A session's heartbeats stand in for the renewals of its idle workers. A LEASE for such a worker has the newest
+// heartbeat's stamp, so the call needs no extra round trip. The queue has seen that stamp before it grants the lease, so
+// the lease still ends at the worker first.
 extension QueueEngine {
   /// Treats the latest heartbeats as renewals of the idle workers.
   func followHeartbeats(at now: Now) {

@@ -1,9 +1,10 @@
 public import Base
 
-/// Decides which queues of one loop get a tick (docs/internals/idle-skills.md). The host numbers its queues.
+/// Decides which queues of one loop get a tick (docs/internals/queues.md). The host numbers its queues.
 ///
-/// A heartbeat takes constant time. A tick takes time in proportion to the sessions and the queues that are awake. The tables
-/// have entries only for loaded queues and attached workers.
+/// A heartbeat takes constant time. A tick takes time in proportion to the sessions and the queues that are awake. The
+/// tables have entries only for loaded queues and attached workers. While all queues sleep, the loop has no tick until a
+/// timer is due or a session's silence nears its limit.
 public struct QueueSchedule {
   private final class Session {
     let heartbeat: SessionHeartbeat

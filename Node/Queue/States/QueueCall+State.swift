@@ -2,7 +2,12 @@ import Base
 import ChannelMessages
 import Rights
 
-// The part of a call's row that describes its saved state and its question (docs/internals/queue-states.md).
+// The part of a call's row that describes its saved state and its question (docs/specification/parked-calls.md).
+//
+// After a rollback, an owner of version 0.3.0 knows neither these fields nor the state's pieces. It fails a call with a
+// state as `damaged`, and also a finished call whose pieces are of several leases, unless compaction has rewritten them
+// all. It delays a parked call until its deadline, and takes no answer. After the next upgrade the parked call asks again,
+// unless the older owner has compacted it.
 extension QueueCall {
   /// The reason in the row of a parked call. Version 0.3.0 preserves the words, and drops the fields of the state.
   static let askedReason: String = "the handler has asked a question"

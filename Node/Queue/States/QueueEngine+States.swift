@@ -3,7 +3,20 @@ import CallRules
 import ChannelMessages
 import Rights
 
-// A saved state preserves the result so far. A question is a saved state and a wait (docs/internals/queue-states.md).
+// A saved state preserves the result so far. A question is a saved state and a wait (docs/specification/parked-calls.md).
+//
+// A parked call is a waiting call whose delay ends at its deadline. So it is paged out with the delayed calls, holds its
+// group, and is no backlog. The answer ends the delay, and the call keeps its place in its caller's order. A question ends
+// its lease like an uncounted retry, and counts as a success of the worker. A job that times out while it asks keeps its
+// question, and asks again after an operator's retry.
+//
+// States, questions and answers count in the queue's bytes, and in a partner's share of them. The daily quota counts an
+// answer like a piece of a request, and states and questions only for calls of the skill's own tenant. On a nearly full
+// disk, a state may exceed the request and the earlier state by 4 KiB, and a larger one makes its call a dead letter. An
+// answer of up to 4 KiB is always stored.
+//
+// A lane stores states, and takes no questions. A state does not move with its call, so a draining lane keeps such a call.
+// If the lane is closed or lost, or the caller recalls the call, the call begins again in the main queue without its state.
 extension QueueEngine {
   // MARK: workers
 

@@ -2,6 +2,10 @@ import Base
 import ChannelMessages
 
 /// The places of a call's states. Most calls have none, and do not pay for the lists.
+///
+/// The entry with a state's last piece drops the saved state and puts the draft in its place, so a crash leaves one whole
+/// state. A draft is dropped when its lease ends. A saved state stays for as long as the request, so that a retry goes on
+/// from it.
 final class StatePieces {
   /// The saved state, then its question if it has one, and then the answer.
   var saved: PieceList = PieceList()

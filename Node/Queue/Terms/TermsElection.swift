@@ -3,8 +3,18 @@ import ChannelMessages
 
 /// Decides whose terms hold while replicas differ: among those that are present, the terms that appeared last.
 ///
-/// Terms get a rising *rank* when they appear. The log has the ranks of running replicas, and each worker repeats its own, so
-/// neither a failover nor an outage changes the order (docs/internals/queue-terms.md).
+/// Terms get a rising *rank* when they appear. The log has the ranks of running replicas, and each worker repeats its own,
+/// so neither a failover nor an outage changes the order. The text of `version` plays no part. A claimed rank is capped at
+/// the next new one, so that it cannot keep later terms out.
+///
+/// A higher rank takes over at once, and a lower one only once it has a steady replica (`Presence`). So a rollback takes
+/// effect within 2 s after the last newer worker has stopped, or 10 s after it was killed. Older terms that start again
+/// after their last worker has stopped are new terms, and take over at once. A new owner counts all stored terms as present
+/// for 10 s, so the order in which workers reconnect does not matter, even for those of version 0.2.0, which have no ranks.
+///
+/// A node of 0.2.0 drops the listing and the ranks when it writes the configuration. The next upgraded owner lists the
+/// skill by its name until a worker attaches. That shows the name of an unlisted skill too, unless the log still has an
+/// earlier entry.
 struct TermsElection {
   /// The terms that equal replicas share.
   private final class Candidate {

@@ -4,8 +4,16 @@ internal import Rights
 internal import Trust
 internal import TrustMessages
 
-// Bans are derived from the accounts, so whichever node owns an account repairs them after a crash, a failover or a restore.
-// docs/internals/bans.md explains the rules.
+// Bans are derived from the accounts, so whichever node owns an account repairs them after a crash, a failover or a
+// restore.
+//
+// A suspension bans the tenant or peer until it is resumed, and its stored calls wait. All other bans cancel stored calls.
+// A revoked guest is banned until it is admitted. These bans last for `TrustLimits.banSeconds`: that of a deleted account,
+// that of the callers of a withdrawn export, and that of the calls from before a successor tenant's creation. Only
+// `unexport` and a change of `--caller` withdraw an export, so one that expires with its key bans nobody.
+//
+// When a right comes back, its ban is *lifted*: for as long again, it cancels only the calls from before a cutoff. An
+// unloaded queue therefore reaches the same result as a loaded one.
 
 /// A ban that an account calls for.
 private struct DueBan {

@@ -2,7 +2,10 @@
 """Parked calls on three nodes with TLS.
 
 parked    10,000 calls ask, and their worker's only slot stays free. All processes are killed before the answers
-versions  nodes, a worker and a caller of version 0.3.0 meet calls with a state"""
+versions  nodes, a worker and a caller of version 0.3.0 meet calls with a state
+
+On two shared cores, with states of 2 KB, the parked calls grew the owner's anonymous memory by 60 MiB, which includes
+the store's buffers. The worker's memory did not grow."""
 
 # /// rows
 # [queue-questions]

@@ -5,6 +5,7 @@ import Queue
 import Testing
 
 @Suite("A sleeping queue", .timeLimit(.minutes(1)))
+/// Runs a real worker against a real queue. A sleeping queue gets its ticks anyway, and they must have no effect.
 struct QueueSleepTests {
   private func submitJob(_ number: UInt8, after delay: UInt64, to rig: IdleRig) {
     rig.input {
