@@ -7,6 +7,14 @@ public import RegistryMessages
 /// An exchange: ask with the own vector (and the records that the peer is thought to lack), merge the answer, ask again while
 /// there is more, push the records that the peer lacks; when vectors are equal and digests are not, exchange the parts that
 /// differ. A value: the host makes the calls, each with a deadline.
+///
+/// docs/internals/catalogue.md explains why this converges. A peer that is trusted only with its own origin is not compared
+/// by digest, and is pulled in full from time to time instead.
+///
+/// An upstream relay of AgentAnycast is known by the missing field `protocol`. It orders records by the wall clock,
+/// forwards neither deletions nor heartbeats, and loses records beyond the first page. So the relay that sees its records
+/// adopts them, and announces, refreshes and deletes them under their original versions. If two relays adopt one record,
+/// the merge decides.
 public struct Gossip: Sendable {
   public static let protocolVersion: UInt32 = 1
   public let settings: GossipSettings

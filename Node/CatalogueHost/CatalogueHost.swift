@@ -11,6 +11,10 @@ import Stemmer
 
 /// Runs the node's `Catalogue` and its search index on a loop of their own, so that a search delays no message. Members are used
 /// on `loop`, unless they say otherwise.
+///
+/// An idle catalogue visits no item. Reports and changes of the index wait in two backlogs, which each turn works off in a
+/// slice. Two kinds of turns are longer: the merge of a page of gossip, and the dropping of all records of an earlier
+/// incarnation.
 package final class CatalogueHost: SkillSink, @unchecked Sendable {
   package typealias SchemasReply = (Result<SkillSchemas, Fault>) -> Void
 

@@ -6,6 +6,8 @@ import SkillRecords
 
 /// Finds the schemas that a record names by their digests: in the item, in the cache, or at the item's issuer, which asks
 /// the skill's queue, or the peer for an imported one. On the catalogue's loop.
+///
+/// While the issuer cannot be reached, describing a skill whose large schema is not cached fails with `unavailable`.
 final class SchemaFetcher {
   static let changed = Fault(.unavailable, "the skill has changed or is moving to another node")
   /// Requests that wait for fetches; a further one is `unavailable`.

@@ -10,6 +10,9 @@ import RegistryMessages
 
 /// The registry and its gossip on a loop of their own: calls in, answers out, rows to the store, calls to
 /// other relays. Everything but `init` and `start` runs on that loop.
+///
+/// A request therefore never changes threads, and a burst of lookups delays no message. The rows of one turn are written as
+/// one batch, and a registration is acknowledged once it is written.
 package final class RegistryHost: @unchecked Sendable {
   let node: NodeContext
   let tokenHost: TokenHost

@@ -7,6 +7,11 @@ public import SkillItems
 ///
 /// The node *claims* the skills whose queues it hosts, and sees to it that the record in force of each is its own and equals the
 /// claim. An item that it owns by the ring but does not claim is an *orphan*, about which it asks the queues.
+///
+/// An item has no TTL, and stays visible while its issuer is silent. The issuer alone applies the bounds of
+/// `CatalogueBudget`, because nodes that refused each other's records would never become equal. A slot whose owner runs
+/// version 0.2.0 has its items removed by any node: the skills can still be called, and are listed again once that owner is
+/// upgraded.
 public struct Catalogue: Sendable {
   /// Who answers for a name, by the ring.
   public enum Owner: Sendable {

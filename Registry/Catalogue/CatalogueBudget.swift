@@ -2,6 +2,11 @@
 ///
 /// A share is a multiple of the free space (Choudhury and Hahne's dynamic thresholds). So one tenant can use most of the
 /// catalogue, and some space is always left for the next one.
+///
+/// A tenant that is alone can list items in full up to 75 % of the capacity, and by name up to 83 %. Beyond 89 %, as when a
+/// smaller node joins, its items lose their records and then their names. An item that is listed by name has no signed
+/// record, so agents that trust the tenant's root leave it out of their results. A skill that does not fit can still be
+/// called. A node of version 0.3.0 has fixed bounds of its own, and ignores capacities.
 struct CatalogueBudget: Sendable {
   /// The multiple of the free space up to which a share may grow for a purpose. The gaps keep items from flapping.
   enum Level: Int {

@@ -5,6 +5,9 @@ internal import Digest
 /// The relay that issued a record, and which of its changes the record is. A relay counts on its own: `version` decides between
 /// records of one agent, `sequence` tells peers which changes they have not seen. Both are hybrid counters in the range of
 /// nanoseconds since 1970, issued only by the relay that is the agent's home.
+///
+/// The counters are comparable with the wall-clock versions of AgentAnycast's relays. Each agent has its own version, so a
+/// peer that claims a very high one affects only that agent.
 public struct Stamp: Equatable, Hashable, Sendable {
   public var version: UInt64
   /// Relay id of the home.

@@ -1,6 +1,12 @@
 public import Base
 
 // Records of other relays.
+//
+// A stale relay drops the records of all origins at once, because an agent may have changed its home before it was deleted.
+//
+// An agent whose tombstone was discarded may register again at a relay with a slow clock, and get a version below the
+// tombstone's. A relay that still has the tombstone keeps it, so the digests differ, and the repair restores the tombstone.
+// The agent then gets `not_found`, and registers with a higher version.
 extension Registry {
   public enum MergeOutcome: Equatable, Sendable {
     /// The record is in force now.

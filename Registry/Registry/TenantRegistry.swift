@@ -21,8 +21,10 @@ public struct Registrant: Sendable {
 
 /// The registrations that belong to tenants, and the guard in front of the open registry.
 ///
-/// They are records of a second registry, which only the nodes of one cluster exchange; a tag on each skill names the owner.
-/// A public one also has an ordinary record in the open registry, which is all that other relays and older nodes see.
+/// They are records of a second registry, which only the nodes of one cluster exchange; a tag on each skill names the
+/// owner. A public one also has an ordinary record in the open registry, which is all that other relays and older nodes
+/// see. So no answer to another relay has to filter private registrations, and the open records and their digests keep
+/// their released form.
 public struct TenantRegistry: Sendable {
   public var registry: Registry
   /// Relay ids of the cluster's nodes that guard tenants' registrations themselves.

@@ -1,7 +1,8 @@
 internal import ChannelMessages
 internal import SkillRecords
 
-/// Estimates an item's memory from the item alone, so that all nodes count the same and an issuer decides before it indexes.
+/// Estimates an item's memory from the item alone, so that all nodes count the same and an issuer decides before it
+/// indexes. A skill with a credential's proof and a one-line description counts as about 1.2 kB.
 public enum ItemCost {
   /// Distinct terms of one skill, which bounds its memory. Later ones are not indexed.
   public static let mostTerms: Int = 2_048

@@ -1,4 +1,7 @@
 /// A pattern in which `*` stands for any text. A match takes time linear in the name, whatever the pattern is.
+///
+/// Letter case counts, as it does in names. A pattern with a slash is compared with the whole name, so `acme/*` also
+/// matches the skills of a peer's `acme`. Any other is compared with the skill alone, or with `skill@cluster`.
 public struct SkillPattern {
   /// The text between two stars, which is found by the Knuth-Morris-Pratt algorithm.
   private struct Piece {

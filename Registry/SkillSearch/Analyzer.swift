@@ -12,6 +12,9 @@ struct QueryTerms {
 }
 
 /// Turns records and queries into terms, which are the stems of their words.
+///
+/// The terms come from the skill's name without its tenant, its description, its examples, and the description of a peer's
+/// export. Stemming follows rules and has no dictionary: `summary` does not find `summarize`, nor `ran` `run`.
 struct Analyzer {
   /// A word of the name counts as this many words of the description or the examples.
   private static let nameWeight = 3

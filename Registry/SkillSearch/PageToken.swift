@@ -4,8 +4,9 @@ internal import Digest
 
 /// Where a search continues, at any node.
 ///
-/// A token has the first page's statistics, so a skill keeps its score while others come and go, and is neither repeated nor
-/// skipped. It grants nothing, and so needs no signature: each page checks the viewer's rights again.
+/// A token has the first page's statistics, so a skill keeps its score while others come and go, and is neither repeated
+/// nor skipped. It grants nothing, and so needs no signature: each page checks the viewer's rights again. A skill can still
+/// be missed or repeated if its text, its namesake or the viewer's trust in it changes between two pages.
 struct PageToken {
   private static let version: UInt8 = 1
   /// More than the longest name and `SearchLimits.queryTerms` counts require.

@@ -1,4 +1,7 @@
 /// A result's place in the order: own and trusted skills first, then by falling score, then own skills, then by name.
+///
+/// Only the agent knows whom it trusts, so its query lists those tenants and skills. The list changes the order, and grants
+/// nothing.
 struct Rank: Comparable {
   /// The bits of a score, which order as the score does, with the sign bit set for an own or trusted skill.
   let grade: UInt32

@@ -6,9 +6,14 @@ public import Rights
 public import SkillItems
 internal import SkillRecords
 
-/// The catalogue's items, indexed by rights, tags and words (docs/internals/search.md).
+/// The catalogue's items, indexed by rights, tags and words (docs/internals/catalogue.md).
 ///
-/// An answer depends only on the items that its viewer may call, and not on the order in which they were put.
+/// An answer depends only on the items that its viewer may call, and not on the order in which they were put. The time that
+/// a search takes does depend on the whole catalogue.
+///
+/// A search reads no record but those that it returns. The posting lists of the viewer's rights mark the visible skills.
+/// One pass over each term's list counts its visible skills, and a second adds up the scores. A last pass over all numbers
+/// keeps the best page. A change of workers touches no list, and a change of callers no list of words.
 public struct SkillSearch: Sendable {
   private var numbers: NameMap<Int>
   /// By number. A free number has no item, and is in no posting list.

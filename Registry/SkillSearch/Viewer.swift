@@ -1,6 +1,9 @@
 public import Rights
 
 /// The caller of a search, as far as its credential decides which skills it may call.
+///
+/// A guest from a peer is no viewer: it searches at its own cluster. The holder of an unbound key may name its agent in the
+/// header `posthouse-agent`, to see peers' skills as that agent does.
 public struct Viewer: Equatable, Sendable {
   /// The skills that a key's patterns allow. Tenants and names of a peer end in `@cluster`.
   public struct Reach: Hashable, Sendable {
