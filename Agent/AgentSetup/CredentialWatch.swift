@@ -8,6 +8,10 @@ package import RelayAccess
 ///
 /// The watch polls, as notifications miss the swap of a linked folder and the changes on a network volume. An unchanged file
 /// costs one `stat` a second. SAFETY: all but `init` is touched on the loop only.
+///
+/// A renewal goes to each cluster's `TokenKeeper`, which signs in again, and to `CurrentCredential`, which all other parts
+/// read. The workers then endorse their keys and sign their records again, and the channels commit a new proof at their
+/// next upkeep.
 package final class CredentialWatch: @unchecked Sendable {
   /// An ignored file is read again after so many polls, as the cause may have been a lack of descriptors.
   private static let pollsOfRetry: Int = 30

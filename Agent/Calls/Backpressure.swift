@@ -2,8 +2,9 @@ import Base
 
 /// Slows the handler of one lease while its caller does not read.
 ///
-/// A program runs at most a window ahead of the pieces that it knows to be stored, so withholding that news stops the handler.
-/// The stream's own window stays open for the worker's other calls.
+/// A program runs at most a window ahead of the pieces that it knows to be stored, so withholding that news stops the
+/// handler. The stream's own window stays open for the worker's other calls. Delaying STORED at the relay instead would
+/// fill that window.
 struct Backpressure {
   /// From this time on the handler runs freely, so that a slow reader does not make the call miss its deadline.
   var endsAt: Instant

@@ -75,7 +75,7 @@ package struct WorkerEngine {
       && (!channel.isOpen || confirmed >= drainedAt ?? .max)
   }
 
-  /// The session's heartbeats stand in for this worker's renewals (docs/internals/idle-skills.md).
+  /// The session's heartbeats stand in for this worker's renewals (docs/specification/workers.md).
   package var isIdle: Bool { renewals.areSuspended && mayBeIdle }
 
   /// Without a stream, only leases and handlers need ticks.

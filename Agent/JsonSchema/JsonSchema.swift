@@ -14,6 +14,9 @@ internal import Json
 /// `default`, `contentEncoding`, `contentMediaType`, `contentSchema` and unknown keywords are ignored. Compilation refuses
 /// `$recursiveRef`, an unknown `$schema`, an endless loop of `$ref`, and a reference to another document, even a
 /// meta-schema.
+///
+/// `JsonSchemaSuiteTests` checks it against the official test suite. A case either gets the right answer, or its schema is
+/// refused.
 public struct JsonSchema: Sendable {
   private let graph: SchemaGraph
 

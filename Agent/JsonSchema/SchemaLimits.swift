@@ -4,7 +4,8 @@ internal import Json
 enum SchemaLimits {
   /// The bounds of a schema and of a value. A parsed value takes 24 bytes or more for each of its parts.
   static let json = JsonBounds(depth: 128, values: 4_000_000, keepsDigits: true)
-  /// Subschemas that are applied inside each other. It bounds the stack, and allows four for each level of a value.
+  /// Subschemas that are applied inside each other. It bounds the stack, and allows four for each level of a value. In the
+  /// module, the deepest check uses about 200 KB of the stack.
   static let nesting = 520
   /// So many bytes of a string or a number count as one step.
   static let bytesPerStep = 8

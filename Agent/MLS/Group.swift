@@ -19,6 +19,11 @@ public typealias PreSharedKeySource = @Sendable (_ name: [UInt8]) -> Secret?
 
 /// One member's place in a group. It changes only by `merge`, `receive` and what this member sends; a copy would use keys twice,
 /// so there is none.
+///
+/// Posthouse has its own MLS, because neither Debian nor the Swift toolchain has a C or Swift library with the whole
+/// protocol. A commit renews the keys above its author's leaf (`renewsKeys`), which locks out anybody who has learned old
+/// keys. The root secret of an epoch's message keys is deleted when the epoch begins, as it could otherwise decrypt the
+/// messages whose own keys are deleted (section 9.2).
 public struct Group: ~Copyable, Sendable {
   public let suite: CipherSuite
   public internal(set) var signatureKey: SignatureKey

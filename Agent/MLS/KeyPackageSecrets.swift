@@ -8,7 +8,8 @@ public struct KeyPackageSecrets: Sendable {
   let initKey: KeyPair
   let leafKey: KeyPair
 
-  /// Lifetime in seconds since 1970. Begin an hour early: other members' clocks may be behind.
+  /// Lifetime in seconds since 1970. Begin an hour early: other members' clocks may be behind, and other libraries refuse a
+  /// lifetime that begins in the current second.
   public init(
     _ signatureKey: SignatureKey, credential: Credential, notBefore: UInt64, notAfter: UInt64,
     capabilities: Capabilities = Capabilities(), extensions: [Extension] = [],

@@ -15,7 +15,8 @@ public enum MLSLimits {
   static let outsiderProposalBytes = 64 << 10
   /// Proposals in a commit.
   public static let proposals = 1_024
-  /// Waiting proposals of senders outside the group, so that they leave space for those of members.
+  /// Waiting proposals of senders outside the group, so that they leave space for those of members. A channel's agent never
+  /// commits one, but another library's commit may refer to it.
   static let outsiderProposals = 64
   /// Proposals that are tried one by one when they are invalid together; the rest is left out of the commit.
   static let proposalsTried = 64

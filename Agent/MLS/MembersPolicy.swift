@@ -6,9 +6,11 @@ public struct MembersPolicy: Sendable {
   public var now: UInt64?
   /// Whether agents may join without an invitation.
   public var allowsExternalJoins: Bool
-  /// Commits and proposals in the clear: libraries of Skytale and SLIM agents want them so.
+  /// Commits and proposals in the clear: libraries of Skytale and SLIM agents want them so. By default, OpenMLS accepts
+  /// only encrypted ones.
   public var sendsPublicHandshakes: Bool
-  /// Earlier epochs whose application messages can still be read; their keys stay in memory that long.
+  /// Earlier epochs whose application messages can still be read; their keys stay in memory that long. So a commit loses no
+  /// message in flight. 0 gives the strictest forward secrecy.
   public var pastEpochs: Int
   /// The least size of a message's content.
   public var padding: Int

@@ -5,6 +5,10 @@ internal import TaskMessages
 ///
 /// A program is present from its card or subscription until `Limits.taskWithdrawSeconds` after it has stopped serving or
 /// disconnected. The card is that of a present program: one with skills, else one that serves, the latest among equals.
+///
+/// The skills of a program that has exited leave the registries and the hash table. The card keeps them and names them in
+/// `unserved_skills`, so that peers leave them out of searches. The last card is stored, because the SDK subscribes again
+/// after a restart of the daemon, and sends no card.
 struct AgentPresence<Program: Hashable> {
   private struct Entry {
     var card: AnycastAgentCard?

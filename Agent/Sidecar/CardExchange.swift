@@ -8,6 +8,9 @@ internal import TaskMessages
 
 /// Cards of agents: the own one is shown to every peer, theirs are kept. `/agentanycast/card/1.0`: the side that opens the
 /// stream writes its card, then the other one.
+///
+/// Two daemons exchange cards before their engines learn of the connection, so the receiver of a task always knows its
+/// sender. A card that names another peer than the connection has proved is dropped.
 final class CardExchange: @unchecked Sendable {
   static let name = "/agentanycast/card/1.0"
 

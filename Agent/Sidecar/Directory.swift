@@ -242,7 +242,8 @@ final class Directory: @unchecked Sendable {
   }
 }
 
-/// Addresses travel as a tag of the first skill: registries of every kind keep tags, and hand them on.
+/// Addresses travel as a tag of the first skill: registries of every kind keep tags, and hand them on. The tag is
+/// `posthouse-addresses`, and agents do not see it. A dialled peer must prove its id, so a wrong address only costs time.
 extension AnycastSkillRegistration {
   fileprivate static let placeTag = "posthouse-addresses"
 

@@ -9,6 +9,9 @@ internal import TaskMessages
 internal import Tasks
 
 /// The agent's calls about tasks: the other half of `agentanycast.v1.NodeService`.
+///
+/// SendTask requires a peer that is connected, was connected before, or can be reached at once. Otherwise the call fails,
+/// and nothing is stored.
 final class TaskCalls: @unchecked Sendable {
   private let tasks: TaskHost
   private let connector: PeerConnector

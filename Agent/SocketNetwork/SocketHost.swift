@@ -8,7 +8,7 @@ package struct TlsRequest: Equatable {
   package var moreCA: String?
 }
 
-/// The byte sockets and the TLS of a host (docs/internals/module-interface.md). No method calls back before it returns.
+/// The byte sockets and the TLS of a host (docs/specification/module-interface.md). No method calls back before it returns.
 package protocol SocketHost: AnyObject {
   /// Returns the number of the new socket. The host holds `socket` and gives it events until either side closes it.
   func dial(_ host: String, port: UInt16, tls: TlsRequest?, for socket: ByteSocket) -> UInt32

@@ -4,7 +4,9 @@ internal import Digest
 internal import P2P
 internal import TaskMessages
 
-/// Recent calls to SendTask. The SDK repeats a call whose answer was lost without an id, so the call is known by its content.
+/// Recent calls to SendTask. The SDK repeats a call whose answer was lost without an id, so the call is known by its
+/// content. Only a call whose answer is known to be lost is matched, so the same request sent twice on purpose makes two
+/// tasks.
 struct Resends: Sendable {
   struct Call: Sendable {
     var taskID: String

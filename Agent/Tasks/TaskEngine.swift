@@ -79,6 +79,21 @@ public struct TaskCounts: Equatable, Sendable {
 /// - Its subscriptions: `subscribeToIncoming`, `subscribeToUpdates`, `subscribeToStream`, read with `next(for:)`.
 /// - Peers: `receive`, `receiveConnected`, `receiveLost`, `receiveWorkers`.
 /// - Time: `receiveTick`, at `nextTick` or soon after.
+///
+/// The engine holds to these rules:
+///
+/// 1. A task belongs to two peers, and the connection proves who speaks. A second task with the same id fails at its
+///    sender.
+/// 2. The envelopes of a task leave one after the other, each once the one before is acknowledged. So a result cannot
+///    overtake the status before it.
+/// 3. Every duplicate is acknowledged, and changes nothing. `A2AEnvelope.sequence` counts a task's envelopes in each
+///    direction, and the task's row has the last accepted number.
+/// 4. One event ends a task, with its artifacts.
+/// 5. No cost grows with the tasks that have ended.
+///
+/// AgentAnycast's daemon counts no envelopes, and drops duplicates without an acknowledgement (`Limits.taskUpstreamTries`).
+/// It knows no STREAM envelopes either, so the engine refuses streams to it. Since it announces no assignments, it keeps
+/// each task that it has acknowledged.
 public struct TaskEngine: Sendable {
   public let settings: TaskSettings
   public internal(set) var counts = TaskCounts()

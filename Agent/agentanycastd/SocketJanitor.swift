@@ -3,6 +3,9 @@ import Glibc
 
 /// A process that removes the socket's file after a `kill -9` of the daemon: AgentAnycast's SDK starts no daemon where the file
 /// is.
+///
+/// A link into `/proc` would vanish by itself, but other containers could not follow it. The socket is bound under a
+/// temporary name and then renamed, because the SDK connects as soon as the file exists.
 struct SocketJanitor {
   private let line: Int32
   private let startError: Int32

@@ -1,4 +1,4 @@
-// The imports of the WebAssembly module. docs/internals/module-interface.md describes each.
+// The imports of the WebAssembly module. docs/specification/module-interface.md describes each.
 #pragma once
 
 #define HOST(name) __attribute__((import_module("host"), import_name(#name))) host_##name

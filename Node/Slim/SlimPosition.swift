@@ -2,6 +2,10 @@ public import Base
 
 /// How far the sessions of one loop have come in a group's archive. Finds the messages that never arrived, as their owner died
 /// before it had sent them, or its link dropped them.
+///
+/// A gap therefore closes with the group's next message, and one before a loop's first message of the group goes unnoticed.
+/// The archive does not name a message's stream, so a member may get a message of its own from the gap. After a gap in a
+/// group with MLS, slim-bindings 1.4.1 can hand the app bytes that are not the plaintext.
 public struct SlimPosition: Sendable {
   /// Messages that sessions have missed.
   public struct Gap: Equatable, Sendable {

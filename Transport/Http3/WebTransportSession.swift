@@ -3,8 +3,9 @@ internal import Http
 public import Quic
 
 /// The one WebTransport session of an HTTP/3 connection (draft-ietf-webtrans-http3-02, which browsers and go-libp2p speak).
-/// Turns the connection's events into those of the session: `ready` once it is established, then events of its bidirectional
-/// streams without their headers. Datagrams and unidirectional streams are dropped.
+/// Turns the connection's events into those of the session: `ready` once it is established, then events of its
+/// bidirectional streams without their headers. Datagrams and unidirectional streams are dropped. Later drafts require
+/// QUIC's RESET_STREAM_AT, which ngtcp2 0.12 lacks, so a peer that speaks only those cannot connect.
 public final class WebTransportSession {
   public enum Role {
     case client(authority: String, path: String)

@@ -1,6 +1,9 @@
 internal import BaseCrypto
 
 /// The circle of callers that reach an address: the same machine, the same private network, or everybody.
+///
+/// A loopback address is accepted only from loopback, and a private one only from a private network. So a remote peer
+/// cannot make this peer dial a host that only this machine can reach. Every relayed peer counts as remote.
 public enum AddressReach: Int, Comparable, Sendable {
   case machine, network, world
 

@@ -14,6 +14,9 @@ public struct CertificateHash: Hashable, Sendable {
 
 /// The validity and key of each WebTransport certificate of a peer. Time is cut into numbered periods with one certificate
 /// each. All follows from the identity and the clock, so a restarted peer keeps its addresses and stores nothing.
+///
+/// A period's P-256 key is an HMAC of the identity key and the period, and its signature is deterministic (RFC 6979). An
+/// address has the hashes of the current and the next certificate, and Noise also lists the previous one.
 public struct CertificateSchedule: Sendable {
   /// The longest validity that browsers accept for a certificate that is known by its hash.
   public static let validitySeconds: Int64 = 14 * 86_400

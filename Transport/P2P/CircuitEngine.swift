@@ -2,6 +2,10 @@ public import Base
 
 /// A relay's decisions: which peers can be reached through it, and who may have a circuit to them. The host has the
 /// connections, which it numbers.
+///
+/// By default a circuit has no limit of bytes or time. A relay must announce a limit to the dialer, and go-libp2p then uses
+/// the circuit only for protocols that opt in, which most do not. Artifacts also exceed the 128 KiB that go-libp2p's relays
+/// allow. A connection that is itself relayed gets neither a reservation nor a circuit.
 public struct CircuitEngine: Sendable {
   public typealias LinkID = UInt64
   public typealias CircuitID = UInt64

@@ -6,6 +6,10 @@ internal import P2P
 /// Replaces circuits by direct connections, where the networks between allow it (DCUtR): both peers call each other at the same
 /// moment from the ports where they listen, so that each NAT takes the other's call for an answer. The host tells of the new
 /// connection as of any other; the circuit stays. Used on the host's loop; the host keeps it.
+///
+/// Each side offers its observed addresses, and also its listening ports at the same hosts: the relay observes another port
+/// if the connection did not leave from the listening one, and most NATs preserve a port that is free. Holes are punched
+/// over TCP and QUIC only.
 public final class HolePuncher: @unchecked Sendable {
   private unowned let host: PeerHost
 

@@ -5,6 +5,9 @@ public import P2P
 
 /// Takes part in the distributed hash table of libp2p: finds who provides something and where peers are, makes known what this
 /// peer provides, and as a server does the same for others. Used on the host's loop; the host keeps it.
+///
+/// In the mode `auto`, the peer is a server while AutoNAT finds it reachable. The connections that a search opens close
+/// with the search, and are not reported to the program.
 public final class KadService: @unchecked Sendable {
   public enum Mode: Sendable {
     case client, server

@@ -6,6 +6,9 @@ internal import Quic
 
 /// A libp2p peer over TCP, QUIC and WebTransport: listens, dials, and answers identify and ping. It lives on one loop, and is
 /// used on its thread unless a function says otherwise.
+///
+/// It serves any further protocol only if the program creates its class, such as `CircuitRelay`, `AutoNatService`,
+/// `HolePuncher`, `KadService` or `LocalPeers`. A WebTransport address without a `certhash` is not dialled.
 public final class PeerHost: @unchecked Sendable {
   /// Makes the driver of a stream that a peer has opened.
   public typealias Maker = (PeerLink) -> PeerStreamDriver

@@ -1,4 +1,9 @@
-"""The C code of the WebAssembly module: libraries from the system's source packages, and the folders of Clib."""
+"""The C code of the WebAssembly module: libraries from the system's source packages, and the folders of Clib.
+
+apt downloads the packages from the machine's mirrors, and checks them against the signed lists. It uses lists of its
+own, so it needs no root and changes nothing on the machine. If a mirror lacks the newest version, the build takes the
+next one, and warns each time.
+"""
 
 import functools
 import os

@@ -142,7 +142,7 @@ def compile_target(verb: str, name: str, flags: list[str], testable: frozenset[s
 
     def make(out: Path) -> None:
         write(own.files, out)
-        failure = f"{name} is not Embedded Swift: docs/internals/client-core.md lists the rules"
+        failure = f"{name} is not Embedded Swift: docs/internals/agents.md lists the rules"
         run(*command, "-file-prefix-map", f"{out}=.", *(f"-I{folder}" for folder, _ in below), cwd=out, failure=failure)
 
     return step(verb, name, (command, own.files, [compiled for _, compiled in below]), make)

@@ -22,6 +22,9 @@ package struct JoinRequest: Sendable {
 }
 
 /// Decides which join requests go into a commit.
+///
+/// An admin refuses a spent key package unless its leaf is still in the tree unchanged. The Welcome may be lost then, so
+/// the admin adds the agent again after `welcomeTimeout`, in no higher role.
 struct Admissions {
   struct Refusal {
     var request: JoinRequest

@@ -1,5 +1,9 @@
 /// Commits in the log that this agent could not apply. The relay has no keys to check a commit, so each blocks its epoch until
 /// it is declared void.
+///
+/// A commit that fails a check which every member makes alike is declared void at once. One that fails on this member's own
+/// path secret, on a proposal that it lacks, or after a gap is left alone, as others may have applied it. A message of the
+/// next epoch is then a loss, and a commit of that epoch means `state_outdated`.
 package struct BadCommits {
   package struct Commit: Equatable {
     package var epoch: UInt64

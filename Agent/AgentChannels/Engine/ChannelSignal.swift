@@ -6,6 +6,9 @@ import MLSCrypto
 
 /// Tells other agents of this kit something that their programs never see as a message. Raw values are SLIM's session message
 /// types for the same, where it has one.
+///
+/// A signal holds only if it enters the log during its epoch, and its sender otherwise sends it again. It counts as a
+/// message in the tenant's quota.
 package enum ChannelSignal: Equatable, Sendable {
   /// The program has dealt with all messages up to this place.
   case read(through: UInt64)

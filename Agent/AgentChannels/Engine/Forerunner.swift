@@ -2,6 +2,10 @@ import Base
 import MLS
 
 /// What the log shows of an earlier group under the channel's name, whose members do not know that it is over.
+///
+/// The token API records the name of a channel's creator, and refuses other names. Where it has no record, as for a channel
+/// from before version 0.2.0, the agent looks for that name here. If the log does not show it, the new group replaces the
+/// old one.
 struct Forerunner {
   /// The log has an entry of such a group.
   var exists = false

@@ -4,6 +4,9 @@ import MLS
 ///
 /// Invariant: a run uses only generations below the last synced `next` plus `lease`. The next run starts behind those, and a
 /// later generation in the log that it has not sent itself comes from another copy of the directory.
+///
+/// Such a message during the catch-up indicates a restored backup, and the agent commits new keys before it sends. After
+/// the catch-up, it ends the channel with `agent_cloned`.
 package struct OwnKeys {
   /// Keys that a run may use before it must sync its state again.
   static let lease: UInt32 = 32

@@ -47,6 +47,11 @@ package struct OpenInvitation: Equatable, Sendable {
 }
 
 /// Proves to an admin that a key is the invited agent's, and to that agent that a Welcome is an admin's.
+///
+/// 1. The inviter commits the `OpenInvitation`, with the secret sealed to the leaf of each verified admin.
+/// 2. The joiner's key package has a MAC under the secret, over the group, its name and its signature key.
+/// 3. An admin checks that MAC and the terms, and counts the use in the commit that adds the joiner.
+/// 4. The Welcome's GroupInfo has a MAC over the group, that admin's key and the key package's init key.
 package struct InvitationSecret: Sendable {
   package static let bytes = 32
   static let idBytes = 16

@@ -4,6 +4,9 @@ package import MLSCrypto
 
 /// A credential's statement that a signature key belongs to an agent's name. It is an extension of the agent's leaves, so it is
 /// public: it proves who the agent is, and not that the agent was invited or has asked to join.
+///
+/// A proof adds about 250 bytes and the certificate's skill names to each leaf, and so to every Welcome, which the token
+/// API accepts up to 512 KiB. An admin refuses a join request that has a proof and lacks `requestExtension`.
 package struct MemberProof {
   /// The extension of a key package that names the group which the agent asks to join.
   static let requestExtension: UInt16 = 0xf0a5

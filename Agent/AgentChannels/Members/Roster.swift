@@ -60,6 +60,11 @@ struct TreeChange {
 
 /// Tenants, roles and open invitations of a channel. Every commit and Welcome of this kit carries it whole (`RosterNote`), so
 /// all members have the same one in an epoch.
+///
+/// An agent has no roster if an older SDK added it, or if its directory has format 2. It then makes a *provisional* one, in
+/// which every member is an admin without a tenant. Only the creator's provisional roster becomes the channel's. A member
+/// that joined with an older version commits once after its upgrade, to list `extensionType`. When the last one has done
+/// so, an admin commits to share the roster, and the rules are enforced from then on.
 package struct Roster: Equatable, Sendable {
   /// A leaf lists it among its capabilities when its agent keeps a roster. Also the type of the extensions that carry a roster
   /// in a Welcome, an invitation's proof in a key package, and a `MemberProof` in a leaf.

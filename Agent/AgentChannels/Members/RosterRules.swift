@@ -1,4 +1,10 @@
 /// Judges a commit from the group's state alone, so that every member comes to the same verdict.
+///
+/// - A member may update its keys, mark itself as leaving, and remove members that have that mark.
+/// - An admin may also add and remove members, and change roles.
+/// - A verified admin may also mark members as verified, and open verified invitations.
+/// - Nobody may change a member's tenant, name or signature key, change the group's extensions, or stop requiring verified
+///   members.
 struct RosterRules {
   let old: Roster
   /// The roster that the commit claims.

@@ -4,6 +4,7 @@ import MLSCrypto
 /// The key packages by which members have come into a group. Every member records the additions that it sees, and a Welcome has
 /// the earlier ones. They are no part of the `Roster`, because a commit of version 0.2.0 would drop them.
 /// An admin of that version accepts a replayed join request, which can bring back a member that it has removed.
+/// A member that such an admin adds knows only the packages that were added since.
 struct SpentPackages: Equatable {
   /// Beyond so many, the oldest are forgotten.
   static let most = 4_096

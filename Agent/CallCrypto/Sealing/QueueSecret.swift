@@ -5,7 +5,7 @@ import MLSCrypto
 
 private let suite = CipherSuite.calls
 
-/// One generation of a queue's secret, and the keys that derive from it. docs/internals/queues.md explains them.
+/// One generation of a queue's secret, and the keys that derive from it (docs/specification/queue-keys.md).
 struct QueueSecret {
   let secret: Secret
   /// Signs the queue's keys. All generations have the identity of the first.

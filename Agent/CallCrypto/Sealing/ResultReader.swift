@@ -6,6 +6,8 @@ import MLSCrypto
 
 /// Opens the pieces of a result. When another attempt begins, a reader that cannot start over gets only what is new, and only
 /// if the attempt repeats what it has.
+///
+/// Two attempts can bundle their parts differently, so the reader compares parts, and not sealed pieces.
 package struct ResultReader {
   /// The contents of one sealed piece.
   package struct Opened {

@@ -9,6 +9,10 @@ package import RelayAccess
 package import SkillLookup
 
 // Asks an agent into this channel, by letters in that agent's contact channel.
+//
+// That channel is named after the agent's peer id. The asking agent writes its channel's name there, the other answers with
+// a key package, and the Welcome follows. Each letter is signed with the key of its sender's peer id. The key package must
+// have that same key, so no other agent can join.
 extension ChannelHost {
   package func invite(_ agent: FoundAgent, timeout: Duration) throws(AgentError) -> Future<Void> {
     guard ChannelName(agent.contact) != nil else {

@@ -1,4 +1,4 @@
-// The module's exports. docs/internals/module-interface.md describes them.
+// The module's exports. docs/specification/module-interface.md describes them.
 
 @_expose(wasm, "version")
 @_cdecl("module_version")

@@ -3,6 +3,9 @@ internal import CModuleHost
 
 /// The use of memory up to which the module accepts each kind of input. The memory ends at 2 GiB, and a failed allocation
 /// would end all agents. So the module first refuses the input whose loss costs the least.
+///
+/// Beyond `requests`, a call that sends a further piece fails with `overloaded`. Beyond `results`, a handler that sends one
+/// loses its lease, and the relay delivers the call again. Beyond `sockets`, a socket that receives bytes is closed.
 enum MemoryBudget: Int {
   /// A request that may still move to another queue is held twice.
   case requests = 640

@@ -1,4 +1,4 @@
-/// The kinds of the records that a host sends (docs/internals/module-interface.md).
+/// The kinds of the records that a host sends (docs/specification/module-interface.md).
 package enum InputKind: UInt8 {
   case process = 1
   case call, cancel, frames, taken, claim, health, compileSchema, checkSchema, releaseSchema

@@ -7,7 +7,9 @@ struct RelayTarget: Sendable {
   var registry: ServicePlace?
 }
 
-/// Decides which listed addresses may get an agent's credentials.
+/// Decides which listed addresses may get an agent's credentials. After a named address with TLS, only listed ones with TLS
+/// may, and `ServicePlace.sibling` says which certificate they must have. A listed wildcard is ignored, and so is loopback
+/// unless the named address is loopback.
 struct RelayPolicy: Sendable {
   /// The places that the program named; neither list is empty.
   let relays: [ServicePlace]

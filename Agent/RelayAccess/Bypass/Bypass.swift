@@ -2,6 +2,14 @@ internal import AgentBase
 internal import Base
 
 /// Keeps a way to a second node, which has a quorum, while the agent's own node has none.
+///
+/// A region that is cut off is the only place that can serve its lanes and its bound tenants, and can serve nothing else.
+/// So an agent that reaches other regions uses two nodes. The token API, the registry and the catalogue follow the answer
+/// for the agent's tenant. A node notices a cut after 2.5 s, so streams move within about 6 s.
+///
+/// A worker outside the region has no bypass into it, and loses its leases in that region's lane. Two regions of equal size
+/// both count as sound, so their agents open no bypass. An agent that does not seek the nearest node uses only its named
+/// addresses.
 final class Bypass {
   typealias Candidate = (target: RelayTarget, entrance: Entrance)
 

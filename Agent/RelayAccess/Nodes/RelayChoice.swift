@@ -5,6 +5,9 @@ internal import Base
 ///
 /// Heartbeats watch the connection in use. Surveys measure routes over new connections, and only a survey moves the agent: so
 /// the target has just answered, and a connection that is merely busy does not count as a dead node.
+///
+/// An agent starts on TCP, and moves to QUIC only after that has answered, so blocked UDP costs no time. The token API and
+/// the registry stay on TCP. `AccessLimits` has the times and the margins.
 struct RelayChoice: Sendable {
   enum Effect: Equatable {
     /// Asks for one health check on the connection in use; `receiveHeartbeat` takes the result.

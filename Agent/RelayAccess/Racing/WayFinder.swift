@@ -3,6 +3,9 @@ internal import Base
 
 /// Keeps a working way to one service: the token API, a node or the registry. All calls share one race and its winner, until
 /// one of them fails there.
+///
+/// Only probes race, so a call goes to one address. A request that cannot be repeated, such as one to join a channel,
+/// follows a fresh probe. No way drops TLS.
 final class WayFinder {
   private let loop: any HostLoop
   private let keepsOrder: Bool

@@ -1,7 +1,11 @@
 import Digest
 package import NodeCore
 
-/// A node's judgement of itself as the entry node of agents (docs/internals/agents.md, "Faults beyond the node").
+/// A node's judgement of itself as the entry node of agents (docs/specification/nodes.md). A failed call does not show an
+/// agent whether its own node or the owner of the data is at fault, so the agent asks.
+///
+/// A node that was removed, or whose directory is in doubt, is isolated. With `cluster.detours = false`, a node that has
+/// lost only its link to one owner is still sound, so its agents stay.
 package enum EntryFitness: Sendable {
   /// Failures of calls have their cause at other nodes, so agents stay.
   case sound

@@ -6,6 +6,11 @@ import Slim
 
 /// SLIM between this node and the others, on loop 0: tells them what names this node has subscribers for, hears the same
 /// of them, and carries messages both ways, each once to a node, whoever there is to get it.
+///
+/// A message from another node is never forwarded to a third. In family B, the MAC's hole and preimage travel with the
+/// message, so that each app's node signs for its own hop. An unreachable node counts as having no subscribers, and the
+/// messages in flight to it are lost and counted. A live message that a stream sends right after an archived one may
+/// overtake it over another link.
 final class LinkSlim: @unchecked Sendable {
   @safe private unowned(unsafe) let links: LinkHost
   private var node: NodeContext { links.node }

@@ -4,6 +4,16 @@ import Slim
 
 /// One loop's part of SLIM: routes publishes to sessions here and to the loops that have others, and
 /// acknowledges subscriptions when every loop knows of them.
+///
+/// An app expects every publisher to reach it once its Subscribe is acknowledged. The acknowledgement therefore waits for
+/// the other nodes too, for two seconds at most. It does not wait for a replay's lookup, so messages that are published
+/// just after it may arrive twice, which is safe in SLIM.
+///
+/// A stream's queue never slows a publisher. The mail between loops does, as a loop always drains its mail in the end. That
+/// mail is bounded by a quarter of a stream's queue, because a loop that was stalled queues all of it in one turn.
+///
+/// The apps of one channel tend to start together. So consecutive connections share a loop (`loop_block`), and their
+/// messages cross no threads, which saves a quarter of the work of a delivery.
 package final class SlimHub {
   /// The shard holds its hub.
   @safe unowned(unsafe) let shard: Shard

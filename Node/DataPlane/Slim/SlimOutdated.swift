@@ -1,8 +1,9 @@
 package import Grpc
 import NodeCore
 
-/// Apps with slim-bindings before 1.0. When 0.6 is refused it connects again at once, hundreds of times a second, so
-/// only the first refusal of an address comes at once and the others when they have waited.
+/// Apps with slim-bindings before 1.0. When 0.6 is refused it connects again at once, hundreds of times a second, so only
+/// the first refusal of an address comes at once and the others when they have waited. Their names are four numbers, so
+/// they belong to neither family.
 struct SlimOutdated {
   /// Until when an address that was refused at once is made to wait.
   private var heldUntil: [String: Instant] = [:]

@@ -11,6 +11,12 @@ import Token
 /// Family B signs each hop: what the app sends is verified with the link's key, what it gets is signed
 /// with it (`SLIM-DP-inter-node-hmac-v1`). An app mostly repeats its header, so the last one is kept
 /// with all that was found out about it.
+///
+/// The first message decides the family. A Link with a key of 32 bytes means B, a destination with `str_name` and no
+/// EncodedName means Skytale, and all else means A. Post-quantum keys (ML-KEM) are not offered, as Debian 12's OpenSSL has
+/// none. Forwarding keeps every byte but `recv_from`, `forward_to`, `incoming_conn`, the ttl and the MAC, so end-to-end
+/// signatures stay valid. For the same reason a relay cannot number messages: their order is that of arrival, for each name
+/// and loop.
 final class SlimStream {
   /// The session holds its stream.
   @safe unowned(unsafe) let session: Session

@@ -1,7 +1,8 @@
 import Base
 import Seeded
 
-/// A target of Tests/Fuzz/fuzz/Core. Embedded Swift cannot keep types in a list.
+/// A target of Tests/Fuzz/fuzz/Core. Embedded Swift cannot keep types in a list. So a new target needs an entry both here
+/// and in TargetLists.swift.
 struct CoreDecoder {
   static var all: [CoreDecoder] {
     [

@@ -10,6 +10,10 @@ import TestKit
 /// message that is read goes past the `PromiseChecker`. `AgentSchedule` decides what happens; tests call the same steps by hand.
 ///
 /// The seed fixes the schedule. Keys are random, and no decision depends on them.
+///
+/// It leaves out `ChannelHost`, the token API and the Python layers, which have tests against a real node, and power cuts,
+/// which Tests/System/channels/mls_steps.py makes. An error that no injected fault explains is a violation too. A message
+/// that a snapshot takes back is exempt if its sender is gone.
 final class AgentWorld: @unchecked Sendable {
   /// A call that a program has made.
   final class Call: @unchecked Sendable {

@@ -1,4 +1,4 @@
-"""A simulated host of the shipped module (docs/internals/module-interface.md). Its clocks, random bytes and sockets
+"""A simulated host of the shipped module (docs/specification/module-interface.md). Its clocks, random bytes and sockets
 exist only in this process, so a seed repeats a run."""
 
 import enum

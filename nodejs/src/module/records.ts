@@ -1,4 +1,4 @@
-// The records of a turn. docs/internals/module-interface.md is the contract that this folder implements.
+// The records of a turn. docs/specification/module-interface.md is the contract that this folder implements.
 
 export enum Input {
   Process = 1,

@@ -1,4 +1,5 @@
-// These overloads hide the standard library's calls that work natively and fail in the module, so the compiler reports each use.
+// These overloads hide the standard library's calls that work natively and fail in the module, so the compiler reports each
+// use. The check does not see arithmetic, or a conversion from a generic integer.
 
 extension Int {
   @available(*, deprecated, message: "Int has 32 bits: use Int(clamping:) or Int(exactly:)")

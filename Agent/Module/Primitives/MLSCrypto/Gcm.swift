@@ -4,6 +4,9 @@ internal import CModuleHost
 internal import ModuleHost
 
 // The module's AEAD is AES-GCM. No suite of `forGroups` has ChaCha20-Poly1305.
+//
+// BearSSL's code runs in constant time. A cipher's context is wiped after use, but BearSSL's temporary values stay on the
+// stack until later calls overwrite them.
 extension CipherSuite {
   /// The module's cipher allocates no context, so it has none to share.
   package static func sharingOneContext(_ work: () -> Void) { work() }
