@@ -63,6 +63,7 @@ public func keepMemoryForReuse(limitBytes: Int = .max) {
 
 /// Has all threads share `count` heaps. By default glibc gives each thread a heap of its own, up to eight for each core, and each
 /// heap keeps the free memory of its largest burst. Call it before the first thread starts, because glibc reads the limit once.
+/// A node asks for two more heaps than it has event loops. `MALLOC_ARENA_MAX` in the environment overrides the number.
 public func limitHeaps(to count: Int) { sys_limit_arenas(Int32(count)) }
 
 /// Returns the free pages inside all heaps to the kernel. It locks one heap at a time. Never on a loop.

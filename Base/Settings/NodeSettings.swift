@@ -423,9 +423,14 @@ public enum NodeStart: Sendable {
     program: "posthoused", summary: "The Posthouse relay node.",
     options: settingOptions + [
       CommandOption(
-        "--takeover", "Take the listening sockets of the node that runs on these settings."),
+        "--takeover",
+        "Take the listening sockets of the node that runs on these settings. "
+          + "This is a hot restart, which is not for systemd. It can turn quic on, but not off."),
       CommandOption(
-        "--check", "Read the settings and the certificates they name, say what is wrong, and exit."),
+        "--check",
+        "Read the settings and the certificates they name, say what is wrong, and exit. "
+          + "The exit code is 2 for a problem, such as an expired certificate. It also warns of files in the data "
+          + "directory that this user cannot open."),
       CommandOption(
         "--offline", value: "DIR",
         "Serve only the admin socket of a stopped node until standard input closes; `posthouse` runs this."

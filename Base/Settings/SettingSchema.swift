@@ -84,6 +84,9 @@ extension SettingSchema {
   ]
 
   private static let frontKeys = [
+    // Agents must reach the listed addresses to choose the nearest node and to fail over. 0.0.0.0 is listed as the host of
+    // the cluster address, or outside a cluster as the host of the request. An agent moves to a listed node only if that
+    // node's certificate is also valid for the name in the agent's URL. Every `public` address may contain {node}.
     SettingKey(
       "public.host", .string, "",
       "Host that /v1/relays lists for listeners off loopback; {node} is node_name. Empty: their own."
@@ -366,11 +369,12 @@ extension SettingSchema {
     ),
     SettingKey(
       "cluster.copies", .boolean, "true",
-      "Replicate this node's slots to their followers; the ring sets the number of replicas."
+      "Replicate this node's slots to their followers; the ring sets the number of replicas. false: they cannot fail over."
     ),
     SettingKey(
       "cluster.majority", .boolean, "true",
-      "With three replicas or more, answer and deliver a message once a quorum of them has it."),
+      "With three replicas or more, acknowledge a message once a quorum has it. false saves a round trip, but can lose it."
+    ),
     SettingKey(
       "cluster.failover_after", .duration, "\(Limits.failoverMilliseconds)ms",
       "Followers serve the slots of a node that is silent for so long; wan: 4 s; 0s: never."),
@@ -392,9 +396,12 @@ extension SettingSchema {
     SettingKey(
       "loops", .integer(0...Int64(Limits.loops)), "0",
       "Event loops; 0: one per core, within the CPU limit."),
+    // Agents that start together often talk to each other, and a delivery is cheaper within one thread. A connection stays
+    // on its loop, so round robin is also better for agents that connect to an idle node and become busy later.
     SettingKey(
       "loop_block", .integer(1...1_000_000), "\(Limits.loopBlock)",
-      "Connections that come one after the other and share a loop while it is not busy."),
+      "Consecutive connections that share a loop while it is under half busy. 1 (round robin) suits a few heavy connections."
+    ),
     SettingKey(
       "drain", .duration, "\(Limits.drainSeconds)s", "From SIGTERM to the end of the last stream."),
     SettingKey(

@@ -4,6 +4,10 @@ internal import Base
 /// Each gets a private slot as its *substitute*.
 ///
 /// Only `frozen` can be taken back. The hash slots have the valid rows up to that phase, and the substitutes after it.
+///
+/// While the tenant is frozen, its streams close with `unavailable` and its API calls wait. If a node fails then, the tenant
+/// is served as before and the copy begins again, so only a metadata store that is down prolongs the freeze. A channel that
+/// was deleted before the binding, and is opened again afterwards, may begin at sequence 1.
 public struct Relocation: Hashable, Sendable {
   public enum Phase: UInt8, Sendable {
     /// The tenant is served from its hash slots, while its records are copied.

@@ -21,7 +21,7 @@ public enum MemoryPressure: Comparable, Sendable {
   }
 }
 
-/// Shares the memory for queues and the catalogue among tenants (docs/operating/memory.md).
+/// Shares the memory for queues and the catalogue among tenants (docs/operating/sizing.md).
 ///
 /// The rule is a switch's dynamic threshold (Choudhury and Hahne): a tenant may fill three quarters of what the others leave.
 /// So a lone tenant gets most of the budget, and some of it is always free for the next one.

@@ -120,7 +120,7 @@ package final class NodeContext: @unchecked Sendable {
   }
 
   /// Shrinks the store's memory under a limit. The cache gets an eighth, the six segments of the log a tenth, and the memtables
-  /// a tenth. docs/operating/memory.md lists all parts.
+  /// a tenth. `fitToMemory` lists all parts.
   package func fitToLimits(_ options: inout StoreOptions) {
     options.blockCacheBytes = settings.fitToMemory(options.blockCacheBytes, parts: 8)
     options.logSegmentBytes = settings.fitToMemory(options.logSegmentBytes, parts: 64)

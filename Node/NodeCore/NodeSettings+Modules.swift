@@ -20,6 +20,10 @@ extension NodeSettings {
   }
 
   /// Returns `usual` bytes, or one of `parts` equal parts of `memoryBytes` if that is less.
+  ///
+  /// Queues and the catalogue may take 3/8 of the memory, and payloads in flight 1/4. The database's cache and the recent
+  /// messages of channels may take 1/8 each. Messages that wait for the disk, and changes that wait for one follower, may
+  /// take 1/16 each. The parts are seldom full at the same time, and `MemoryPressure` covers the case that they are.
   package func fitToMemory(_ usual: Int, parts: Int) -> Int {
     ResourceLimits(memoryBytes: memoryBytes).fit(usual, parts: parts)
   }

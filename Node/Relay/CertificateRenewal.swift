@@ -4,6 +4,7 @@ import NodeCore
 import Tls
 
 /// The renewal keeps a managed node's certificates fresh and in step with its roster, on the thread that opened the node.
+/// A renewal keeps the key, name, id and hosts. It also replaces a `.pem` file that is damaged or has expired.
 struct CertificateRenewal {
   /// The files are examined this often. The shortest life leaves 40 s between the renewal and the first warning.
   private static let pause: Interval = .seconds(5)

@@ -19,6 +19,8 @@ extension NodeHost {
     }
   }
 
+  /// A turn is measured by the clock, so it includes the time for which the system has not run the node. A scrape resets
+  /// nothing, so every scraper with an interval of up to a minute sees every spike.
   private func registerMetrics(of loop: EventLoop, as name: String) {
     metrics.gauge(
       "posthouse_loop_longest_turn_seconds", "The event loop's longest turn in the last minute",

@@ -26,6 +26,9 @@ extension NodeHost {
 
   /// Stops accepting, lets open calls end, ends agents' streams, closes the store. Blocks for at most the
   /// drain time and a little. The node first hands its slots over, as long as `goOn` says so.
+  ///
+  /// Streams close with OK after `node drain` and under socket activation. After a SIGTERM without socket activation no
+  /// successor is listening, so they close with UNAVAILABLE.
   public func drain(handingOverWhile goOn: () -> Bool = { false }) {
     var order = drainOrder.withLock { held in
       let order =

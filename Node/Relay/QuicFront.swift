@@ -6,6 +6,11 @@ import Quic
 import Tls
 
 /// The node's HTTP/3 listener and its certificate.
+///
+/// The listener drains with GOAWAY. In a hot restart it then leaves new clients unanswered, and the next process answers
+/// their retransmissions on the same socket. The two processes cannot overlap, because each would receive the other's
+/// packets. After a crash, a client's next packet gets a stateless reset, provided that the node's key, name and address are
+/// unchanged.
 struct QuicFront {
   let listener: QuicListener
   /// The same files as OpenSSL reads them: it judges dates and succession, as for the TCP listeners.

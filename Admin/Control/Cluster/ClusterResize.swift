@@ -10,7 +10,8 @@ enum ClusterResize: Command {
   static let form = CommandForm(
     "cluster resize",
     "Make these nodes the cluster's only members. Readmits them if needed, drains all others, and waits until those "
-      + "may stop. Once they are forgotten, the cluster intends only the replicas and regions that these nodes provide.",
+      + "may stop. Once they are forgotten, the cluster intends only the replicas and regions that these nodes provide. "
+      + "You can repeat the command after an interruption.",
     arguments: [CommandArgument("NODES")],
     options: [
       CommandOption("--forget", "Also wait until the others have stopped, and forget them."),

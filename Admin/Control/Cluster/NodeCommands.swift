@@ -180,7 +180,8 @@ enum NodeJoin: Command {
 enum NodeForget: Command {
   static let form = CommandForm(
     "node forget",
-    "Remove a node that will not return. Its slots move to other nodes, and its calls are refused.",
+    "Remove a node that will not return. Its slots move to other nodes, and its calls are refused. "
+      + "Stop the node first: one that is cut off from all others never hears of its removal.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption(

@@ -8,7 +8,9 @@ internal import Settings
 enum NodeEvict: Command {
   static let form: CommandForm = CommandForm(
     "node evict",
-    "Shut out a stolen or retired node. It is refused for ever and forgotten, and the signing key and the CA are replaced.",
+    "Shut out a stolen or retired node. It is refused for ever and forgotten, and the signing key and the CA are replaced. "
+      + "The nodes close their links to it even without a quorum. From the cluster's sixth CA on, the CA is replaced "
+      + "only if no credential or peer trusts an earlier one.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption("--allow-loss", "Forget the node even if some of its slots cannot fail over."),

@@ -84,7 +84,10 @@ enum RingShow: Command {
 /// Whom a channel's messages pass, and who decides for an org.
 enum RingOwner: Command {
   static let form = CommandForm(
-    "ring owner", "Show the owner of a skill, channel or tenant.",
+    "ring owner",
+    "Show the owner of a skill, channel or tenant. "
+      + "The cause says how the owner got the slot: as its first_owner, by a hand_over, by a clean_election with "
+      + "every acknowledged message, or by an unclean_election without that proof.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption(
@@ -214,7 +217,8 @@ enum RingApply: Command {
     options: [
       CommandOption(
         "--version", value: "N",
-        "The ring's version as ring plan showed it: if it is another now, nothing is done."),
+        "The ring's version as ring plan showed it: if it is another now, nothing is done, and the exit code is 6."
+      ),
       CommandOption(
         "--allow-loss",
         "Also when slots of nodes that are gone continue from replicas, or start empty."),

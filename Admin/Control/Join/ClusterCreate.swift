@@ -12,7 +12,11 @@ enum ClusterCreate: Command {
   private static let wantedNodes: Int = 3
 
   static let form: CommandForm = CommandForm(
-    "cluster create", "Create a cluster with TLS, and start its first node here.",
+    "cluster create",
+    "Create a cluster with TLS, and start its first node here. "
+      + "A single node keeps its tenants and jobs. Where systemd runs, the node becomes a service; otherwise, or for "
+      + "a directory in /tmp, it is a background process. Repeat the command to complete an interrupted setup, or to "
+      + "start the node.",
     options: [
       CommandOption(
         "--host", value: "HOST",

@@ -12,7 +12,9 @@ internal import Settings
 enum ClusterJoin: Command {
   static let form: CommandForm = CommandForm(
     "cluster join",
-    "Join a cluster, and start the node here. TOKEN is a join token, its file, or - for standard input.",
+    "Join a cluster, and start the node here. TOKEN is a join token, its file, or - for standard input. "
+      + "The last two keep the token out of the process list. A directory that has tenants or jobs is refused. Repeat "
+      + "the command to complete an interrupted setup, or to start the node.",
     arguments: [CommandArgument("TOKEN")],
     options: [
       CommandOption(

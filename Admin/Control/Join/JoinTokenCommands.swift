@@ -6,13 +6,16 @@ internal import Settings
 
 enum JoinTokenCreate: Command {
   static let form: CommandForm = CommandForm(
-    "cluster token", "Create a token with which one machine joins the cluster.",
+    "cluster token",
+    "Create a token with which one machine joins the cluster. "
+      + "Only this node knows the token, so it must be up for the join. Evicting a node or replacing the CA cancels "
+      + "all open tokens, and a token expires or is revoked with the admin token that made it.",
     options: [
       CommandOption(
         "--life", value: "DURATION", "The time until it expires, at most 24h. Default: 15m."),
       CommandOption(
         "--replace", value: "NODE",
-        "The machine replaces this node, which has lost its disk or was restored."),
+        "The machine replaces this node, which has lost its disk or was restored. It must be down."),
       CommandOption(
         "--region", value: "REGION", "The machine's region, unless `cluster join` names another."),
       Call.yes,

@@ -10,7 +10,7 @@ struct NodeChoices {
 
   static let options: [CommandOption] = [
     CommandOption(
-      "--node-name", value: "NAME", "The node's name. Default: the machine's host name."),
+      "--node-name", value: "NAME", "The node's unique name. Default: the machine's host name."),
     CommandOption("--zone", value: "ZONE", "The group of machines that can fail with this one."),
     CommandOption("--region", value: "REGION", "The node's region."),
     CommandOption(
@@ -23,9 +23,14 @@ struct NodeChoices {
       "--public-host", value: "HOST",
       "The name or address at which agents reach this node. Default: --host."),
     CommandOption(
-      "--listen", value: "IP", "The address of both ports, for example 0.0.0.0 behind NAT."),
+      "--listen", value: "IP",
+      "The address of both ports, for example 0.0.0.0 behind NAT. "
+        + "Default: all addresses, but for the cluster port --host if that is an address."),
     CommandOption(
-      "--set", value: "KEY=VALUE", "Store another setting in cluster.toml.", repeats: true),
+      "--set", value: "KEY=VALUE",
+      "Store another setting in cluster.toml. "
+        + "A second node on one machine requires its own --data and ports, and also 127.0.0.1:0 for each of grpc, http "
+        + "and registry.listen.", repeats: true),
     CommandOption("--no-start", "Prepare the data directory, and do not start the node."),
   ]
 

@@ -6,7 +6,7 @@ internal import Glibc
 internal import Settings
 
 /// The systemd unit that these commands write for a data directory that is not the shipped unit's. It runs the node as the user
-/// who has typed the command.
+/// who has typed the command, with that user's `POSTHOUSE_*` settings and without a sandbox.
 struct NodeUnit {
   /// A reboot may empty these folders.
   private static let temporaryFolders: [String] = ["/tmp/", "/run/", "/dev/shm/"]

@@ -3,7 +3,11 @@ internal import Settings
 
 enum CompletionShow: Command {
   static let form = CommandForm(
-    "completion", "Print a completion script for bash, zsh or fish.",
+    "completion",
+    "Print a completion script for bash, zsh or fish. "
+      + "bash also requires the package bash-completion. Names come from the node, with the rights of the shell's "
+      + "user even if the line has sudo, so use a root shell or a context. One Tab fetches at most 1,000 names and "
+      + "waits at most 2 s.",
     arguments: [CommandArgument("SHELL")],
     options: [
       CommandOption(

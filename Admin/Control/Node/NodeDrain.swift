@@ -8,7 +8,9 @@ enum NodeDrain: Command {
   static let form = CommandForm(
     "node drain",
     "Stop a node gracefully, or move NODE's slots away. Without NODE, running calls finish, streams close with OK, "
-      + "and the node exits. With NODE, that node hands its slots to the others and keeps running.",
+      + "and the node exits. With NODE, that node hands its slots to the others and keeps running. "
+      + "That is refused while another node is down or full. A stop is refused with exit code 6 while etcd requires "
+      + "the node for its quorum; a signal stops it regardless.",
     arguments: [CommandArgument("NODE", required: false)],
     options: [
       CommandOption(

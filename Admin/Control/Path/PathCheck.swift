@@ -2,19 +2,29 @@ internal import Base
 internal import Settings
 
 /// `posthouse path`: probes the proxies in front of a node, and reports findings with their remedies.
+///
+/// A proxy is recognised by its headers and error pages. A TCP proxy has neither, so the settings of all proxies are printed
+/// for it. Without a credential, `no_grpc` is found only behind a recognised proxy. The probes send TCP keepalives, but no
+/// HTTP/2 PING. A limit on a stream's total duration appears as `idle_cut`, and the registry's port as `wrong_port`.
 enum PathCheck: Command {
   static let form = CommandForm(
-    "path", "Test the way to a node as an agent does. It prints the proxy settings to change.",
+    "path",
+    "Test the way to a node as an agent does. It prints the proxy settings to change. "
+      + "In those, replace the words in capitals with your own values. It tests only the first address of the URL's "
+      + "host. The exit code is 0 with at most warnings, 5 for unreachable, 4 if only the credential is refused, and "
+      + "1 for any other finding.",
     arguments: [CommandArgument("URL")],
     options: [
       CommandOption("--api", value: "URL", "The HTTP API, if it is not at URL."),
       CommandOption(
         "--idle", value: "DURATION",
-        "How long streams stay silent; 0 skips the wait. Default: \(Limits.pathIdleSeconds)s. "
+        "How long streams stay silent; 0 skips the wait, and 6m outlasts Envoy's default. Default: \(Limits.pathIdleSeconds)s. "
           + "(--timeout defaults to \(Limits.pathAnswerSeconds)s here.)"),
       CommandOption(
         "--credential-file", value: "FILE",
-        "Make a real call with this credential, which may serve \(AgentTrial.skillPrefix)*."),
+        "Make a real call with this credential, which may serve \(AgentTrial.skillPrefix)*. "
+          + "Its CA is used, but not its URL. The call has 1 MiB, and counts towards the tenant's usage."
+      ),
       CommandOption(
         "--key-file", value: "FILE", "Make a real call with this API key. A JWT tests streams only."
       ),

@@ -6,10 +6,15 @@ internal import Settings
 enum TenantRegion: Command {
   static let slotsOption = CommandOption(
     "--slots", value: "N",
-    "Slots for the tenant's channels, chosen once; \(Limits.regionDefaultSlots) by default.")
+    "Slots for the tenant's channels, chosen once; \(Limits.regionDefaultSlots) by default. "
+      + "At most 512, and 2,048 for all tenants together. An existing tenant gets at least one for each slot in which "
+      + "it has data, and keeps them permanently.")
 
   static let form = CommandForm(
-    "tenant region", "Show or set a tenant's region. Its keys and channels are stored there.",
+    "tenant region",
+    "Show or set a tenant's region. Its keys and channels are stored there. "
+      + "If --timeout runs out, the exit code is 7 and the move continues. The binding outlasts changes of the ring, "
+      + "and the tenant's deletion.",
     arguments: [CommandArgument("NAME"), CommandArgument("REGION", required: false)],
     options: [
       CommandOption("--unbind", "Let the tenant's slots go to any node again."), slotsOption,

@@ -7,7 +7,9 @@ internal import Settings
 enum TlsReplaceCA: Command {
   static let form: CommandForm = CommandForm(
     "tls replace-ca",
-    "Replace a managed cluster's CA, or wait for the replacement under way.",
+    "Replace a managed cluster's CA, or wait for the replacement under way. "
+      + "If the wait runs out, the command names the awaited nodes and exits with 7. The nodes finish even if the "
+      + "command or a node is killed.",
     options: [
       CommandOption("--status", "Only show the CA, and the credentials that embed an earlier one."),
       CommandOption(

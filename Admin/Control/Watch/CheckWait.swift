@@ -8,7 +8,8 @@ internal import Settings
 struct CheckWait {
   static let option: CommandOption = CommandOption(
     "--wait", value: "DURATION",
-    "Wait this long at most until no line is bad, no slot moves and all replicas are in sync.")
+    "Wait this long at most until no line is bad, no slot moves and all replicas are in sync. "
+      + "If the time runs out, the exit code is 1, or 5 if the node is not running.")
 
   /// A change needs a moment to reach all reports, so one good answer proves little.
   private static let requiredAnswers: Int = 3
