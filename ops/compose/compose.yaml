@@ -1,4 +1,8 @@
 # Three nodes on one machine, reachable from it alone and without TLS. docs/operating/containers.md has the commands.
+# gRPC is on the ports 5000 to 5002 of 127.0.0.1, and the HTTP API on 8080 to 8082. So that agents can start while a node is
+# down, create credentials with --url http://127.0.0.1:8080,http://127.0.0.1:8081,http://127.0.0.1:8082.
+# `up --build` builds the image from source, and POSTHOUSE_IMAGE names another image. With podman, the command is
+# `podman-compose --in-pod=false`.
 name: posthouse
 
 x-container: &container

@@ -57,7 +57,7 @@ OTHER_WAYS = (
     OtherWay(r"\bcluster\s+init\b|\bcluster\.expect\b|\b(seeds|expect) = ", "cluster create and join"),
     # The Helm chart accepts certificates that these commands make.
     OtherWay(r"\btls\s+(init|issue|cluster)\b", "cluster create and join", exempt=("docs/operating/kubernetes",)),
-    OtherWay(r"^\| [Pp]orts? \|", "a link to the table of ports in docs/operating/service.md"),
+    OtherWay(r"^\| [Pp]orts? \|", "a link to the table of ports in docs/operating/cluster.md#ports"),
     OtherWay(r":(5000|5443|9443)\b", "the edge listener's port, 8443", pages=GUIDES),
     OtherWay(r"\b(free|worker's)\s+slots?\b", "concurrency"),
     OtherWay(r"(?<!control\s)\bslots?\b", "concurrency", pages=("docs/agents/",)),

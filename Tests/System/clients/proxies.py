@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""HAProxy and nginx in front of a node, both started from the configurations that docs/operating/proxies.md shows; only
+"""HAProxy and nginx in front of a node, both started from the configurations in ops/proxies; only
 ports and the certificate's place are others. skytale-sdk, slim-bindings, the ChannelService and curl get
 through, side by side, after silence and under load. --counts proof is silent for longer than proxies keep idle
 connections."""

@@ -14,6 +14,7 @@ from harness.node import ROOT, Node, poll
 
 STREAM_MODULE = pathlib.Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 PAGE = ROOT / "docs/operating/proxies.md"
+CONFIGURATIONS = ROOT / "ops/proxies"
 # The listeners that the page's proxies forward to.
 EDGE = ["--edge", "127.0.0.1:0", "--edge-tls", "127.0.0.1:0"]
 
@@ -88,6 +89,11 @@ def shown(name: str) -> str:
     return found.group(1)
 
 
+def sample(name: str) -> str:
+    """The configuration in ops/proxies that has this name."""
+    return (CONFIGURATIONS / name).read_text()
+
+
 class Proxy:
     """The addresses of one of the two proxies."""
 
@@ -139,8 +145,9 @@ class Proxy:
 def started(name: str, node: Node, certificate: str) -> Iterator[Proxy]:
     with contextlib.ExitStack() as stack:
         proxy = Proxy(name, [stack.enter_context(reserved_address()) for _ in range(4)])
-        text = (
-            shown("haproxy") if name == "haproxy" else nginx_configuration(shown("nginx stream"), shown("nginx http"))
-        )
+        if name == "haproxy":
+            text = sample("haproxy.cfg")
+        else:
+            text = nginx_configuration(sample("nginx-stream.conf"), sample("nginx-http.conf"))
         proxy.process = stack.enter_context(running(name, proxy.placed(text, node, certificate), proxy.plain))
         yield proxy

@@ -162,11 +162,11 @@ def renew_a_certificate(c: OperatedCluster) -> None:
     follow_with_reloads(c, "own-ca/renew-own", "n1")
 
 
-@scenario(OWN_CA, "service/setting")
+@scenario(OWN_CA, "cluster/setting")
 def change_a_setting(c: OperatedCluster) -> None:
     for name in c.members:
         c[name].environment["EDITOR"] = "sed -i 1iloop_block=1"
-    c.follow("service/setting")
+    c.follow("cluster/setting")
 
 
 @scenario(OWN_CA, "upgrades/drained")
@@ -186,9 +186,9 @@ def hot_restart_and_stop(c: OperatedCluster) -> None:
     c.start("n2")
 
 
-@scenario(OWN_CA, "cluster/weight")
+@scenario(OWN_CA, "sizing/weight")
 def change_a_share(c: OperatedCluster) -> None:
-    c.follow("cluster/weight", PLANNED_VERSION)
+    c.follow("sizing/weight", PLANNED_VERSION)
     require(poll(90, lambda: slots(c, "n2") > 1900, 1), "n2 owns about half of the slots")
 
 
@@ -218,10 +218,10 @@ def readmit_a_node(c: OperatedCluster) -> None:
     require(poll(90, lambda: slots(c, "n4"), 1), "n4 gets slots again")
 
 
-@scenario(OWN_CA, "cluster/resize")
+@scenario(OWN_CA, "sizing/resize")
 def resize(c: OperatedCluster) -> None:
     grow(c, "n4", "n5")
-    c.follow("cluster/resize")
+    c.follow("sizing/resize")
     c.lose("n4", "n5")
 
 
@@ -330,9 +330,9 @@ def machine_is_gone(c: OperatedCluster) -> None:
     c.follow("own-ca/gone")
 
 
-@scenario(EMBEDDED, "replication/fewer", is_last=True)
+@scenario(EMBEDDED, "sizing/fewer", is_last=True)
 def fewer_replicas(c: OperatedCluster) -> None:
-    c.follow("replication/fewer", PLANNED_VERSION)
+    c.follow("sizing/fewer", PLANNED_VERSION)
     require(c.ask("ring show")["replicas"] == 1, "each slot has one replica")
 
 

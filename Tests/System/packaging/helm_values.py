@@ -83,7 +83,7 @@ def wrong_values(r: Release) -> None:
 def accepted(r: Release, region: str, values: str = "") -> dict[str, Object]:
     """The objects of all the manual's values together, as the API server would store them."""
     options = [f"--set=region.name={region},networkPolicy.regions[0].ipBlock.cidr=10.0.0.0/8", f"--set={values}"]
-    pages = ("kubernetes.md", "kubernetes-backups.md", "kubernetes-regions.md")
+    pages = ("kubernetes.md", "kubernetes-regions.md")
     for number, text in enumerate(text for page in pages for text in blocks(page, "yaml")):
         path = r.api.home / f"values-{number}.yaml"
         path.write_text(text)

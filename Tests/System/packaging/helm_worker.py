@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The program and the Deployment of docs/operating/kubernetes-workers.md run beside the chart. Needs root."""
+"""The worker of examples/kubernetes runs beside the chart, as in docs/operating/kubernetes.md. Needs root."""
 
 # /// rows
 # [helm-worker]
@@ -22,8 +22,8 @@ from harness.node import ROOT
 from harness.pod import Pod, get
 from harness.release import FIRST, Release, blocks
 
-PAGE = "kubernetes-workers.md"
-# The test adds this to the manual's handler.
+EXAMPLE = ROOT / "examples/kubernetes"
+# The test adds this to the example's handler.
 REQUESTS = """
     print("handling", call.input, flush=True)
     while call.input == "slow" and agent.health.skills["translate"].state != "draining":
@@ -43,16 +43,19 @@ def posthouse(r: Release, words: str) -> str:
 def deploy(r: Release) -> None:
     (r.kubelet.home / "ca.pem").write_text(r.pods[FIRST].execute("cat", "/etc/posthouse/cluster/ca.pem").stdout)
     (r.kubelet.home / "acme.key").write_text(r.posthouse("tenant", "create", "acme")["api_key"])
-    for line in blocks(PAGE, "bash")[0].replace("\\\n", "").splitlines():
+    (commands,) = (block for block in blocks("kubernetes.md", "bash") if "translator.cred" in block)
+    for line in commands.replace("\\\n", "").splitlines():
         if line.startswith("posthouse "):
             posthouse(r, line.removeprefix("posthouse "))
     r.kubectl("create", "secret", "generic", "translator", f"--from-file=credential={r.kubelet.home}/translator.cred")
     image = Image(r.kubelet.home, r.programs / "libposthouse_agent.so")
     image.environment = {"PYTHONPATH": "/programs", "POSTHOUSE_AGENT_LIBRARY": "/programs/libposthouse_agent.so"}
     shutil.copytree(ROOT / "python/posthouse", image.folder / "posthouse")
-    (image.folder / "translator.py").write_text(blocks(PAGE, "python")[0].replace("\n    return ", REQUESTS))
+    program = (EXAMPLE / "translator.py").read_text()
+    (image.folder / "translator.py").write_text(program.replace("\n    return ", REQUESTS))
     r.kubelet.images["translator"] = image
-    r.kubectl("apply", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=blocks(PAGE, "yaml")[0])
+    deployment = (EXAMPLE / "translator.yaml").read_text()
+    r.kubectl("apply", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=deployment)
 
 
 def worker(r: Release) -> None:

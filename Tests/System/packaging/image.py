@@ -3,7 +3,7 @@
 
 contents  its names, its two etcd programs, and nothing of the build machine
 dev       one command gives a development node
-manual    the commands of docs/operating/install.md for macOS, with the portable wheel on this machine
+manual    the commands of that page for a development node, with the portable wheel on this machine
 tls       one published port with TLS, under another user id and with a read-only root; a backup and its restore
 users     other user ids, on volumes as podman and as Docker make them
 released  the run commands of 0.3.0"""
@@ -132,12 +132,13 @@ def test_dev(report: Report, host: Host) -> None:
 
 
 def test_manual(report: Report, host: Host) -> None:
-    page = (ROOT / "docs/operating/install.md").read_text()
+    page = (ROOT / "docs/operating/containers.md").read_text()
     node, agent = re.findall(r"image.py runs these -->\n```bash\n(.*?)```", page, re.S)
     if os.uname().machine == "aarch64":
         node = node.replace("x86_64", "aarch64").replace("--platform linux/amd64", "")
     folder = host.engine.folder
-    (folder / "hello.py").write_text(re.findall(r"```python\n(.*?)```", page, re.S)[0])
+    install = (ROOT / "docs/operating/install.md").read_text()
+    (folder / "hello.py").write_text(re.findall(r"```python\n(.*?)```", install, re.S)[0])
     shutil.copy(artifact(host.programs, "image"), folder)
     # The engine's network has no route to an index.
     download = ["download", "--quiet", "--dest", folder, artifact(host.programs, "portable-wheel")]

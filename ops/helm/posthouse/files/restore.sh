@@ -1,6 +1,14 @@
 #!/bin/sh
 # Runs before the node. If the ConfigMap in /request names a backup for this pod, it restores that, once for each id.
 # It may be killed at any point, and deletes none of the node's data.
+#
+# The keys of the ConfigMap posthouse-restore:
+#   id       any text that you have not used before
+#   all      latest, for each node's newest backup
+#   POD      latest, or the name of a backup of that pod; it overrides all
+#   verify   false, to accept a backup with damaged messages
+# To restore one node, name only its pod, and delete that pod. After a failure, correct or delete the ConfigMap, and delete
+# the pod. The old data moves to /var/lib/posthouse/before-restore-TIME; delete it when you are satisfied with the result.
 set -eu
 backups=/var/backups/posthouse/$POSTHOUSE_NODE_NAME
 

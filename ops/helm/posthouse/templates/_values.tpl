@@ -116,7 +116,7 @@ node-backups: {{ pick .Values.backup "size" "storageClass" | toJson }}
 {{- $has := dict -}}
 {{- range .spec.volumeClaimTemplates }}{{ $_ := set $has .metadata.name .spec }}{{ end -}}
 {{- if ne (hasKey $has "node-backups") (hasKey $wanted "node-backups") -}}
-{{- fail (printf "backup: a StatefulSet cannot gain or lose a volume claim. Run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and follow \"Turn backups on later\" in docs/operating/kubernetes-backups.md" $.Release.Namespace $name) -}}
+{{- fail (printf "backup: a StatefulSet cannot gain or lose a volume claim. Run `kubectl -n %s delete statefulset %s --cascade=orphan`, which keeps the pods, and follow \"Turn backups on later\" in the chart's values.yaml" $.Release.Namespace $name) -}}
 {{- end -}}
 {{- range $claim, $volume := $wanted -}}
 {{- $section := ternary "persistence" "backup" (eq $claim "data") -}}
