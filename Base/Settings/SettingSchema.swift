@@ -112,7 +112,8 @@ extension SettingSchema {
       "Include the metrics that name skills and peer clusters in /metrics on probes.listen."),
     SettingKey(
       "probes.catch_up", .duration, "10m",
-      "The longest time for which /startupz waits for the node's replicas and slots."),
+      "The longest time for which /startupz waits for the node's replicas and slots. It waits for no node that is down."
+    ),
   ]
 
   private static let accessKeys = [
@@ -209,7 +210,8 @@ extension SettingSchema {
     SettingKey("quota.stored", .bytes, "0", "Bytes that a new tenant may store; 0: no limit."),
     SettingKey(
       "quota.skills", .integer(0...Int64.max), "250000",
-      "Skills of each tenant that has no limit of its own; 0: no limit."),
+      "Skills of each tenant that has no limit of its own; 0: no limit. Use the same value on all nodes."
+    ),
     SettingKey(
       "quota.calls", .integer(0...1_000_000), "0",
       "Calls per second of all keys of a new tenant; 0: no limit."),
@@ -244,7 +246,8 @@ extension SettingSchema {
       "How long an agent stays registered after its last heartbeat."),
     SettingKey(
       "registry.capacity", .integer(1...100_000_000), "\(Limits.registryEntries)",
-      "Agents registered here; more are refused."),
+      "Agents registered here, of 1 KiB on average; more are refused. One address gets a sixteenth of the bytes."
+    ),
     SettingKey(
       "registry.federated_capacity", .integer(1...100_000_000),
       "\(Limits.registryForeignEntries)", "Agents of all other relays together."),
@@ -273,7 +276,8 @@ extension SettingSchema {
       "federation.key", .string, "", "Its private key (PEM).", flag: "--federation-key",
       placeholder: "FILE"),
     SettingKey(
-      "federation.ca", .string, "", "CA (PEM) that all relays' certificates come from.",
+      "federation.ca", .string, "",
+      "CA (PEM) that all relays' certificates come from. Removing a CA closes the connections with its relays.",
       flag: "--federation-ca", placeholder: "FILE"),
     SettingKey(
       "federation.relay_id", .string, "", "This relay's name among relays; empty: node_name.",
@@ -414,7 +418,8 @@ extension SettingSchema {
       "auto: text on a terminal, JSON elsewhere."),
     SettingKey(
       "log.access", .string, "off",
-      "Access log, with one JSON line for each finished call: off, stdout, or a file's path."),
+      "Access log, with one JSON line for each finished call: off, stdout, or a file's path (no symbolic link)."
+    ),
   ]
 
   /// `/var/lib/posthouse` for root, else below the user's data directory (XDG base directories).

@@ -8,7 +8,9 @@ internal import Settings
 enum BackupCreateKey: Command {
   static let form: CommandForm = CommandForm(
     "backup create-key",
-    "Create the recovery key that all later backups are encrypted to. If FILE already has a key, use that one.",
+    "Create the recovery key that all later backups are encrypted to. If FILE already has a key, use that one. "
+      + "So the command can be repeated, and it fails if somebody has replaced the cluster's key. Nodes that are down "
+      + "get the key later.",
     arguments: [CommandArgument("FILE")],
     options: [
       CommandOption("--replace", "Replace the cluster's key. Earlier backups still require theirs.")

@@ -8,7 +8,8 @@ enum BackupResolve: Command {
   static let form = CommandForm(
     "backup resolve",
     "Choose between a backup and newer replicas. Without --keep, list the replicas on other nodes that are newer than "
-      + "the restored node's backup.",
+      + "the restored node's backup. "
+      + "If the node restarts before it serves those slots, decide again.",
     arguments: [CommandArgument("NODE")],
     options: [
       CommandOption(

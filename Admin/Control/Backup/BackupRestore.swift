@@ -12,7 +12,10 @@ internal import Store
 /// its own and is moved in place at the end, so that a broken restore never looks like a database.
 enum BackupRestore: Command {
   static let form = CommandForm(
-    "backup restore", "Verify a node's backup, and restore it into an empty data directory.",
+    "backup restore",
+    "Verify a node's backup, and restore it into an empty data directory. "
+      + "The files belong to you, or to the owner of an empty directory that root restores into. A machine that has "
+      + "only its own folder of a cluster's backup names that folder in --from.",
     options: [
       CommandOption("--from", value: "DIR", "The backup of a node or of a cluster."),
       CommandOption("--node", value: "NAME", "The node to restore from a cluster's backup."),

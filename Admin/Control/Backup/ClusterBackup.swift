@@ -9,7 +9,10 @@ internal import Store
 
 enum ClusterBackup: Command {
   static let form: CommandForm = CommandForm(
-    "cluster backup", "Back up every node while it serves. DIR is a new directory on this machine.",
+    "cluster backup",
+    "Back up every node while it serves. DIR is a new directory on this machine. "
+      + "An admin token must not be read-only. An interrupted command leaves DIR.unfinished-*, until you use that "
+      + "name again.",
     arguments: [CommandArgument("DIR")],
     options: [
       CommandOption(

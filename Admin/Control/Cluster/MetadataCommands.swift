@@ -53,7 +53,9 @@ enum MetadataShow: Command {
 enum MetadataMove: Command {
   static let form = CommandForm(
     "metadata move",
-    "Move the metadata to etcd while the cluster serves. The setting cluster.metadata names the etcd.",
+    "Move the metadata to etcd while the cluster serves. The setting cluster.metadata names the etcd. "
+      + "Nothing changes unless every node answers and has the same setting. You cannot move back to the embedded "
+      + "store.",
     examples: ["posthouse metadata move"])
 
   static func run(_ call: Call) throws(Fault) {
@@ -67,7 +69,9 @@ enum MetadataMove: Command {
 enum MetadataRecover: Command {
   static let form = CommandForm(
     "metadata recover",
-    "Replace an etcd that is permanently lost. The new one starts from the nodes' newest map.",
+    "Replace an etcd that is permanently lost. The new one starts from the nodes' newest map. "
+      + "The ring's history and any staged change are lost. The command is refused while any node reports that etcd "
+      + "works. The missing nodes must be off, or the cluster splits in two.",
     options: [Call.yes],
     examples: ["posthouse metadata recover"])
 

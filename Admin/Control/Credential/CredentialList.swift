@@ -8,7 +8,9 @@ internal import TrustMessages
 enum CredentialList: Command {
   static let form: CommandForm = CommandForm(
     "credential ls",
-    "List the credentials that the relay knows. Problems come first, and then the next expiry.",
+    "List the credentials that the relay knows. Problems come first, and then the next expiry. "
+      + "A certificate is expiring in the last third of its life, with at most 30 days left. After a restart or a "
+      + "failover, LAST SEEN can be an hour early. Guests are listed at their own cluster.",
     arguments: [CommandArgument("TENANT", required: false)],
     options: [CommandOption("--all", "Include superseded and retired certificates.")]
       + Call.tenantAccess,

@@ -5,7 +5,10 @@ internal import Settings
 
 enum AdminToken: Command {
   static let form = CommandForm(
-    "admin token", "Create an admin token for remote use, which is shown once.",
+    "admin token",
+    "Create an admin token for remote use, which is shown once. "
+      + "It works on every node, and survives one rotation of the signing key. A token that is made with another "
+      + "token expires no later, and is revoked with it.",
     options: [
       CommandOption(
         "--ttl", value: "DURATION", "Its life. Default: 1h; at most 30d, or 3650d if read-only."),
@@ -85,7 +88,9 @@ enum AdminTokenList: Command {
 enum AdminTokenRevoke: Command {
   static let form = CommandForm(
     "admin revoke",
-    "Revoke an admin token, and those made with it. TOKEN: its id, its name or the token itself.",
+    "Revoke an admin token, and those made with it. TOKEN: its id, its name or the token itself. "
+      + "If a node does not confirm, the command exits with 5, and that node accepts the token until it reaches "
+      + "another node.",
     arguments: [CommandArgument("TOKEN")], options: [Call.yes],
     examples: ["posthouse admin revoke prometheus"])
 

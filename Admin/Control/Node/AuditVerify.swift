@@ -11,7 +11,9 @@ internal import Settings
 enum AuditVerify: Command {
   static let form: CommandForm = CommandForm(
     "audit verify",
-    "Check the hash chain of one node's audit log. Default: all audit.log* in the data directory.",
+    "Check the hash chain of one node's audit log. Default: all audit.log* in the data directory. "
+      + "The files may come in any order, and compressed ones require gzip. A fault is named with its file and line, "
+      + "and the exit code is 1. Missing old files are no error, so check the first sequence number.",
     arguments: [CommandArgument("FILE...", required: false)],
     options: [
       CommandOption(

@@ -2,6 +2,9 @@ internal import Base
 internal import Json
 
 /// Writes JSON objects as CSV (RFC 4180), with one column for each member. Unlike a table's cells, their values are exact.
+///
+/// The output is UTF-8, and a nested value is written as JSON. A text that a spreadsheet could take for a formula, a number or
+/// a date gets a leading apostrophe, and control characters are escaped. So a program that needs exact names should read JSON.
 struct CsvTable {
   private static let months: [String] = [
     "january", "february", "march", "april", "may", "june", "july", "august", "september",

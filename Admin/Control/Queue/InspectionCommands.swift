@@ -36,7 +36,10 @@ enum QueueList: Command {
 
 enum QueueShow: Command {
   static let form = CommandForm(
-    "queue show", "Show a queue's figures, and why its calls are slow or fail.",
+    "queue show",
+    "Show a queue's figures, and why its calls are slow or fail. "
+      + "The likeliest cause comes first, and does not change the exit code. Means are exact, and percentiles are "
+      + "estimates. If a node does not answer within 5 seconds, the command shows the rest and exits with 5.",
     arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
     examples: [
       "posthouse queue show acme/translate",
@@ -54,7 +57,10 @@ enum QueueShow: Command {
 
 enum QueueWorkers: Command {
   static let form = CommandForm(
-    "queue workers", "List a queue's present and recent workers, with their health.",
+    "queue workers",
+    "List a queue's present and recent workers, with their health. "
+      + "A silent worker is frozen or cut off. A sick one is connected but accepts no calls. One that is set_aside "
+      + "fails where others succeed. If a worker stays joining, check its credential.",
     arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
     examples: ["posthouse queue workers acme/translate"])
 
@@ -70,7 +76,10 @@ enum QueueWorkers: Command {
 
 enum QueueCalls: Command {
   static let form = CommandForm(
-    "queue calls", "List a queue's open and recent calls, the newest first.",
+    "queue calls",
+    "List a queue's open and recent calls, the newest first. "
+      + "A slow call has waited and run for 1 second or more. A restart or a failover empties the list of finished "
+      + "calls.",
     arguments: [CommandArgument("QUEUE")],
     options: [
       CommandOption(
@@ -96,7 +105,9 @@ enum QueueCalls: Command {
 
 enum QueueCallShow: Command {
   static let form = CommandForm(
-    "queue call", "Show one call's timeline, by the id in an error or a log.",
+    "queue call",
+    "Show one call's timeline, by the id in an error or a log. "
+      + "Exit code 3 means that the call never reached the relay, or has left the history (queues.history).",
     arguments: [CommandArgument("CALL")],
     options: [
       CommandOption("--queue", value: "QUEUE", "Look only in this queue. Default: in all."),

@@ -7,7 +7,10 @@ internal import Settings
 enum QueueRetry: Command {
   static let form = CommandForm(
     "queue retry",
-    "Run a queue's dead letters or failed jobs again. CALL names one job, in any failed state.",
+    "Run a queue's dead letters or failed jobs again. CALL names one job, in any failed state. "
+      + "Each job gets all its attempts again, and its original timeout or one hour, whichever is longer. The node "
+      + "finishes the change even after Ctrl-C. If the queue moves meanwhile, the command exits with 5: run it again "
+      + "for the rest.",
     arguments: JobFilter.arguments, options: JobFilter.options + [QueueSource.credential],
     examples: [
       "posthouse queue retry acme/translate",
@@ -62,7 +65,10 @@ enum QueueRetry: Command {
 
 enum QueuePurge: Command {
   static let form = CommandForm(
-    "queue purge", "Delete a queue's dead letters or failed jobs, or cancel waiting calls.",
+    "queue purge",
+    "Delete a queue's dead letters or failed jobs, or cancel waiting calls. "
+      + "A call must match every option. Pause the queue first, or a waiting job may start before the purge reaches "
+      + "it. The node finishes the change even after Ctrl-C.",
     arguments: JobFilter.arguments,
     options: [JobFilter.waiting] + JobFilter.options + [QueueSource.credential, Call.yes],
     examples: [
@@ -85,7 +91,9 @@ enum QueuePurge: Command {
 enum QueueErase: Command {
   static let form: CommandForm = CommandForm(
     "queue erase",
-    "Erase one call with its request, result and history. A running call is cancelled.",
+    "Erase one call with its request, result and history. A running call is cancelled. "
+      + "Its children are cancelled, but not erased. Usage figures, logs and backups are not changed. After exit code "
+      + "5, repeat the command later.",
     arguments: [CommandArgument("QUEUE"), CommandArgument("CALL")],
     options: [QueueSource.credential, Call.yes],
     examples: ["posthouse queue erase acme/translate 6f1c0a9e5b7d4c32a8e1f0b39d2c7a54"])

@@ -8,7 +8,9 @@ internal import Settings
 struct JobFilter {
   static let arguments = [CommandArgument("QUEUE"), CommandArgument("CALL", required: false)]
   static let waiting = CommandOption(
-    "--waiting", "Cancel the calls that wait for a worker instead.")
+    "--waiting",
+    "Cancel the calls that wait for a worker instead. "
+      + "This includes delayed jobs, but not those that wait for an answer.")
   static let options = [
     CommandOption("--failed", "All failed jobs: dead, errored, refused, expired and aborted."),
     CommandOption(

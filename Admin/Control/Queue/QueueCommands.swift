@@ -7,7 +7,8 @@ internal import Settings
 enum QueuePause: Command {
   static let form = CommandForm(
     "queue pause",
-    "Start no further calls of a skill. Running calls finish, and new calls wait until their deadlines.",
+    "Start no further calls of a skill. Running calls finish, and new calls wait until their deadlines. "
+      + "The pause outlasts restarts and deployments. A handler that calls its own skill cannot finish meanwhile.",
     arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
     examples: ["posthouse queue pause acme/translate"])
 

@@ -6,7 +6,9 @@ internal import Settings
 enum TenantDelete: Command {
   static let form = CommandForm(
     "tenant delete",
-    "Delete a tenant and its data. Its keys, channels and usage are deleted, and its streams close.",
+    "Delete a tenant and its data. Its keys, channels and usage are deleted, and its streams close. "
+      + "The command stops waiting if no channel is erased for --timeout, and the erasure goes on. The tenant's name "
+      + "and region, each channel's last sequence number, the audit log and backups remain.",
     arguments: [CommandArgument("NAME")], options: [Call.yes],
     examples: ["posthouse tenant delete acme"])
 

@@ -4,7 +4,9 @@ internal import Settings
 
 enum TenantList: Command {
   static let form = CommandForm(
-    "tenant ls", "List the tenants.",
+    "tenant ls",
+    "List the tenants. "
+      + "If a node is down, the command lists the rest, names that node, and exits with 5.",
     options: [
       CommandOption("--limit", value: "N", "Stop after N."),
       CommandOption("--after", value: "NAME", "Begin after this name."),

@@ -6,7 +6,9 @@ internal import Settings
 enum TenantRetention: Command {
   static let form = CommandForm(
     "tenant retention",
-    "Show or set the retention of messages. Messages of the tenant's channels beyond these limits are deleted.",
+    "Show or set the retention of messages. Messages of the tenant's channels beyond these limits are deleted. "
+      + "Nodes apply the rules every 10 seconds, but not to calls. Up to 256 channels of a tenant can have their own "
+      + "rule.",
     arguments: [CommandArgument("NAME")],
     options: [
       CommandOption("--age", value: "DURATION", "Drop older messages; 0: not set."),

@@ -6,7 +6,10 @@ internal import Settings
 /// Shows what tenants have used today, beside what they may.
 enum UsageShow: Command {
   static let form = CommandForm(
-    "usage", "Show today's usage (UTC) against the quotas, or calls by skill and caller.",
+    "usage",
+    "Show today's usage (UTC) against the quotas, or calls by skill and caller. "
+      + "A tenant's key with the scope usage sees all calls of the tenant. An agent's credential sees its own calls, "
+      + "and the callers of the skills that it serves. TENANT may be @CLUSTER for a peer.",
     arguments: [CommandArgument("TENANT", required: false)],
     options: CallUsageShow.options,
     examples: [

@@ -23,12 +23,17 @@ enum FederationCard: Command {
 enum FederationAdd: Command {
   static let form = CommandForm(
     "federation add",
-    "Add another cluster as a peer. CARD is its card, or a file with it. Without CARD, exchange cards.",
+    "Add another cluster as a peer. CARD is its card, or a file with it. Without CARD, exchange cards. "
+      + "The card is found inside any text, such as a saved email. Adding a known peer's new card preserves its "
+      + "exports and grants. The options describe your own cluster.",
     arguments: [CommandArgument("CARD", required: false)],
     options: [
       CommandOption("--as", value: "CLUSTER", "This cluster's name; required the first time."),
       CommandOption(
-        "--replace", "Accept a card that shares no key with the known peer of its name."),
+        "--replace",
+        "Accept a card that shares no key with the known peer of its name. "
+          + "Its guests sign in again. To give the name to another cluster, run `federation rm` first."
+      ),
     ] + CardExchange.options,
     examples: [
       "posthouse federation add --as relay.acme.example", "posthouse federation add globex.card",

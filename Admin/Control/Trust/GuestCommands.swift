@@ -19,7 +19,9 @@ enum GuestList: Command {
 enum GuestRevoke: Command {
   static let form = CommandForm(
     "federation revoke",
-    "Revoke a peer's agent or a whole tenant. Their streams close, and their stored jobs are cancelled.",
+    "Revoke a peer's agent or a whole tenant. Their streams close, and their stored jobs are cancelled. "
+      + "The revocation applies to the name, and so also to a later tenant of that name. Nodes and peers that have "
+      + "not confirmed it are named, and the exit code stays 0.",
     arguments: [CommandArgument("GUEST")],
     examples: [
       "posthouse federation revoke globex/bob@relay.globex.example",

@@ -8,7 +8,9 @@ internal import TrustMessages
 enum IssuerAdd: Command {
   static let form = CommandForm(
     "issuer add",
-    "Let an OIDC issuer's tokens sign agents in. The options make up a rule that the tokens must match.",
+    "Let an OIDC issuer's tokens sign agents in. The options make up a rule that the tokens must match. "
+      + "A claim's NAME may be a JSON pointer, and its VALUE may match one item of a list or one word of the scopes. "
+      + "A rule that an API key has made expires with that key, but is not revoked with it.",
     arguments: [CommandArgument("TENANT"), CommandArgument("ISSUER")],
     options: [
       CommandOption("--audience", value: "TEXT", "The audience that tokens must have."),

@@ -6,7 +6,10 @@ internal import Settings
 /// All that can be asked about the health of a node and its cluster, a line each. Ends with 1 when one of them is bad.
 enum HealthCheck: Command {
   static let form = CommandForm(
-    "check", "Check a node and its cluster for problems. Each problem comes with advice.",
+    "check",
+    "Check a node and its cluster for problems. Each problem comes with advice. "
+      + "The exit code is 1 if a line is bad. The table has one line for each cause, and -o wide adds its "
+      + "consequences. A node that does not answer is awaited for 3 seconds.",
     options: [CheckWait.option],
     examples: ["posthouse check", "posthouse check --wait 10m", "posthouse check -o json"])
 
