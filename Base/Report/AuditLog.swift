@@ -1,6 +1,26 @@
 public import Base
 
 /// The content of an audit entry. Holds no secret: a key is named by its id.
+///
+/// In a line, `actor` is one of these, and `by` has the details in brackets:
+/// - `operator`: the admin socket, also of a stopped node (`uid`, `user`, `node`), or trusted loopback (`address`, `node`).
+/// - `admin-token:ID` or `admin-token:ID:NAME`: an admin token (`address`, `node`).
+/// - `key:ID`: an API key, or a JWT made from it (`tenant`, `address`, and `agent` if the key or a certificate names it).
+/// - `guest:NAME`: an agent of a peer cluster (`address`).
+/// - `caller:TENANT`: an agent that erases its own call (`agent`).
+/// - `join-token:ID` or `join-token:unknown`: a machine that asks to join (`address`).
+/// - `node`, `cluster` or `restore`: the node itself.
+///
+/// `node` is the node that the operator has connected to, which may have forwarded the request. `address` may be a proxy's. A
+/// key's `address` has only the first 64 bits of IPv6, and is missing from sign-ins and from requests about another node's
+/// tenant.
+///
+/// `values` has the settings that differ as `old` and `new`, and other facts as texts or lists. Numbers are texts, and `null`
+/// means not set. Actions without values, such as grants and admin tokens, have their facts in `subject`. The outcome
+/// `interrupted` means that the change may or may not have happened. A change of a queue that takes over a second first gets an
+/// entry with `begun`.
+///
+/// Refused requests, dry runs and agents' reads are not recorded. An operator's reading of a channel is, as `channel.read`.
 public struct AuditEntry: Sendable, Equatable {
   /// The caller: `operator`, `admin-token:a1b2`, `key:7abc`, with the details of `AuditActor`.
   public var actor: String
@@ -30,6 +50,10 @@ public struct AuditEntry: Sendable, Equatable {
 /// Writing happens on a thread of its own. Entries that the disk does not take wait there, in order, and are tried again every
 /// second. The chain proves order and completeness to whoever keeps a recent hash elsewhere; a program that can write the file
 /// can also forge all of it.
+///
+/// An entry is written just after its change, so a crash in between loses it, and changes go on while the disk refuses entries.
+/// The file is opened for each write, so it can be renamed or deleted without a signal. `copytruncate` loses the entries
+/// between its copy and its truncation. `audit.head` must not be rotated.
 public final class AuditLog: Sendable {
   /// SHA-256, which this target cannot import.
   public typealias Hash = @Sendable ([UInt8]) -> [UInt8]

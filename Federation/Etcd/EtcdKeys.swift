@@ -3,6 +3,9 @@ internal import EtcdMessages
 internal import Metadata
 
 /// Translates between the store's values and etcd's messages, adding and removing a key prefix.
+///
+/// Each move or recovery starts a new prefix below `/posthouse/CLUSTER/`, and leaves the old one in place. Each hand-over of
+/// slots writes the whole ring, which is 16 KiB with three nodes, so an external etcd must compact by itself.
 struct EtcdKeys {
   let prefix: [UInt8]
 

@@ -5,8 +5,8 @@ import Base
 /// applies, and `Evidence` has the rule of each.
 ///
 /// The relay does not know how long a handler should take, so `slowHandler` only says where the time goes, and a long
-/// stream gets it too. A frozen worker looks like a slow handler until its renewal is overdue, and like a missing worker
-/// once its connection has closed.
+/// stream gets it too. A frozen worker looks like a slow handler until its renewal is overdue (5 s), and like a missing
+/// worker once its connection has closed (about 80 s).
 public struct SkillDiagnosis: Sendable, Equatable {
   public enum Cause: String, CaseIterable, Sendable {
     case credential

@@ -5,6 +5,8 @@ extension Check {
   private static let namedTenants = 5
 
   /// Tenants that are near a limit, or have reached it. Only a warning: the limit protects the others.
+  ///
+  /// A tenant is near a limit from 80%. It is over the limit from 100%, or for a minute after a request was refused.
   static let limits = Check(name: "limits") { health in
     let uses = health.reports.flatMap(\.limitUses).filter { $0.most > 0 }
       .sorted { ($1.share, $0.tenant) < ($0.share, $1.tenant) }

@@ -10,6 +10,9 @@ extension Check {
   private static let lossyRoundTripNs: Int64 = 10_000_000
 
   /// Returns a finding for each slow or lossy link that leaves the reporting node.
+  ///
+  /// Nodes send no test data, so an idle link is not reported, and neither may be one that carries only large calls without a
+  /// key.
   static func slowLinks(of report: AdminNodeReport) -> [Finding] {
     report.peers.filter(\.linked).compactMap { peer in
       let follower = report.replication?.followers.first { $0.nodeID == peer.nodeID }

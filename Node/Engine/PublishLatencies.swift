@@ -2,6 +2,9 @@ internal import Base
 
 /// The times from the arrival of publishes to their release, until the host takes them. Publishes of one turn share an entry, and
 /// the buffer is reused.
+///
+/// They include the writes of queues. They exclude refused messages, channels without an archive, and the trip from the agent
+/// to the owner. They are accurate to one turn of the loop, which reads the clock once a turn.
 public struct PublishLatencies: Sendable {
   /// Set by a host that calls `take` at each note `accepted`.
   public var isEnabled = false

@@ -4,6 +4,8 @@ public import Base
 ///
 /// An event is added to exactly one counter: its skill's if that has a label at the scrape, or else `other`. So no counter
 /// falls, whichever skills come and go. A skill that regains its label continues where it stopped.
+///
+/// Prometheus' `rate` misses the first value of a new series, so totals should come from the metrics without this label.
 public struct SkillLabels<Counts: AdditiveArithmetic & Sendable>: Sendable {
   /// A skill at one scrape.
   public struct Reading: Sendable {

@@ -7,6 +7,9 @@ import Queue
 
 /// The changes that this node's queues work on. A change outlasts its request, and clients follow it by its ticket.
 /// Each method runs on the loop of the named queue.
+///
+/// A second change waits for the first, and then selects among the calls that are left. No client repeats a change whose answer
+/// is lost, because jobs that have failed again would run once more.
 package final class RunningChanges: Sendable {
   /// One change. On its queue's loop.
   final class Run: @unchecked Sendable {

@@ -4,6 +4,9 @@ public import Base
 ///
 /// A *plain poll* fetches the peer's card and then its feed, and does not wait. It comes first, and again after anything unusual,
 /// so a long poll that fails says nothing about the peer. Times are monotonic.
+///
+/// A change usually reaches the peer at once, and within 5 s if a connection has died. If a poll dies in silence while the peer
+/// cannot reach this cluster, the change, which may be a revocation, takes up to 35 s.
 public struct LongPoll: Sendable {
   /// Proxies commonly close a connection that is idle for 30 or 60 s, and the peer may answer a second late.
   public static let longestSeconds: Int = 25

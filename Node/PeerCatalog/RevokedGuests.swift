@@ -1,4 +1,7 @@
 /// This cluster's tenants and agents that a peer has revoked.
+///
+/// A revoked guest cannot call a skill, but can still find it if the bounds here leave its name out, if only the skill's policy
+/// has revoked it while a rule still matches it, or if its key is unbound and its client omits the header `posthouse-agent`.
 struct RevokedGuests {
   /// The bytes that the encoding of an item adds to a name, at most.
   private static let framingBytes = 3

@@ -1,4 +1,8 @@
 /// The free space of a node's volume, as its queues see it.
+///
+/// A queue stops in three stages. Below `disk.min_free` it refuses new calls. Below three quarters of that, a call with a large
+/// result becomes a dead letter, and its queue starts no further calls. The queue stops answering when its owner has less than
+/// an eighth, or when the followers that its quorum needs have less than half.
 public enum DiskSpace: Sendable {
   case enough
   /// Below `disk.min_free`: no further request is stored.

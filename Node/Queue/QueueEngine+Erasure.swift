@@ -5,6 +5,9 @@ import ChannelMessages
 // An erased call leaves a tombstone. Without one, a caller that reconnects would take the call for lost, and submit it again.
 extension QueueEngine {
   /// The least life of a tombstone. That of an open call lasts until the call's deadline.
+  ///
+  /// The tombstone keeps the submitter from sending the call again when it reconnects. Another process that was reading the
+  /// result by its key, and was disconnected during the erasure, starts a new call.
   static let tombstoneMilliseconds: Int64 = 600_000
   private static let erasedReason: String = "the call has been erased"
 

@@ -8,6 +8,11 @@ import Registry
 
 /// AgentAnycast's REST interface of a relay (setting `registry.api`), which its tools read: agents in the order of their
 /// peer_ids, their skills, and how the relay is. It changes nothing, and lives on the registry's loop.
+///
+/// The routes are `/api/v1/agents`, `/api/v1/agents/PEER_ID`, `/api/v1/skills`, `/api/v1/stats`, `/health`, `/metrics` and
+/// `/mcp`. They have no TLS, and show no callable skills, which require a tenant's token at the HTTP or edge listener. A page
+/// has 100 agents by default, and at most 1,000. `/health` answers 200, or 503 during shutdown, and says `degraded` if another
+/// relay does not answer or the node is not ready.
 package final class RegistryApi: HttpHandler {
   private let answerMetrics: @Sendable (HttpRequest, HttpResponder) -> Void
   private let host: RegistryHost

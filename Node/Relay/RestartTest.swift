@@ -11,6 +11,9 @@ import SlotStore
 
 /// The test finds out whether the command that has started this process would start the same node from the files as they are now.
 /// The test runs in the process, so it has the user, the environment and the mounts of the service.
+///
+/// It does not see changes to a systemd unit or to a container's definition. It binds no address, and does not read the content
+/// of the database or of etcd. If `posthoused` has been replaced, it also runs the new program with `--check`.
 package final class RestartTest: Sendable {
   private let arguments: [String] = Array(CommandLine.arguments.dropFirst())
   private let program: String

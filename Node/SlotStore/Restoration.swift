@@ -4,6 +4,18 @@ package import Store
 /// The note that the data directory was restored from a backup: what was done since that was taken
 /// is not in it. Table `meta` keeps the last time under `lr`: u8 version, 1, i64 taken, i64 first
 /// start (nanoseconds since 1970), u8 what is known of revocations.
+///
+/// Each queue returns to its state in the backup, so a handler may see the same attempt again. A running call continues if its
+/// handler still holds the lease. Otherwise it runs again, or becomes a dead letter if that was its last attempt, or if a
+/// worker with a credential remembers having finished it. A dead letter is back even if it was retried or purged. A call past
+/// its deadline fails with `timeout`, and an open call without a key is cancelled after 15 s if its caller is gone.
+///
+/// The SDK submits a later call again unless it has `attempts=1`, belongs to a group, is larger than 1 MiB, or was encrypted to
+/// a queue key that the backup lacks. Agents' stored key packages are not handed out after a restore, except the last-resort
+/// ones.
+///
+/// The older a backup is, the further its sequence numbers skip ahead. They exceed 2^53 if it is older than three days in a
+/// cluster, or 56 days on a single node.
 package struct Restoration: Sendable, Equatable {
   /// How much is known of keys revoked, tenants suspended and deleted, grants withdrawn and signing
   /// keys replaced since.

@@ -1,6 +1,10 @@
 internal import Base
 
 /// The agents of a guest tenant that its grant names. Stored in a row of its own behind the grant's.
+///
+/// The names restrict only bound keys: the guest tenant's unbound keys can use any of its grants. A join request grants the
+/// channel while it waits, and a Welcome makes that grant last. Once a request was refused or has expired, a later Welcome does
+/// not restore the grant, and the guest needs a new invitation.
 struct GrantAgents: Equatable {
   struct Agent: Equatable {
     var name: String

@@ -4,6 +4,14 @@ public import Base
 ///
 /// The binding is enforced where a call or stream arrives; a channel's owner sees only the tenant. Version 0.1.0 fails closed:
 /// a bound key's row has another version, its JWT another issuer, and its proof another mark.
+///
+/// A pattern is `tenant/*`, `tenant/namespace/*`, or the full name of a channel or a skill. Only patterns that name a peer
+/// reach that peer. The key creates and joins channels, and changes directory entries and key packages, only under its own
+/// name.
+///
+/// An agent with a contact channel requires both rights for the namespace of its contact, and for those of the agents that it
+/// invites. A member with only `read` may still publish commits that update its own keys. The relay cannot verify those, so
+/// such a key can stall a channel. That member cannot send the message that leaves a channel, so an admin must remove it.
 public struct KeyBinding: Hashable, Sendable {
   /// What a caller wants to do with a channel.
   public enum Right: Sendable {

@@ -49,6 +49,9 @@ public struct RevisionedTable<Value: Equatable & Sendable>: Sendable {
 /// The hash is used because a SLIM name has nothing else of its org. A node never drops a message because its information is
 /// incomplete: a tenant's retention only tightens the node's, and expires with its owner's silence. Limits of stored bytes
 /// stay.
+///
+/// Another node's totals are up to a second old, and those of another region up to 2 s older. A full tenant's MLS commits are
+/// refused like its messages, but the retry of a stored message gets its original acknowledgement.
 public struct LimitBoard: Sendable {
   /// A node's retention rules expire when it has been silent for this long: an operator may have relaxed them.
   public static let retentionLife = Interval.seconds(10)

@@ -2,6 +2,10 @@ public import Base
 
 /// What tenants that are over their quota may still publish through one node: a token bucket of bytes for each, shared by all
 /// its streams. A message of any size passes while the bucket is not empty, and the tenant then waits until it is paid for.
+///
+/// Each stream of such a tenant also publishes at most four messages a second. A throttled stream waits, and closes with
+/// `draining` if its node stops meanwhile. A publish request above `burstBytes` is refused with `quota_exceeded`, and its
+/// stream closes. So are the tenant's requests for new tokens, keys, channels, invitations, joins and agents.
 public struct QuotaThrottle: Sendable {
   /// Enough for short messages and for changes of a group; 338 MiB a day.
   public static let bytesPerSecond = 4 << 10

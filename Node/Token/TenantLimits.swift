@@ -22,6 +22,8 @@ public struct TenantLimits: Hashable, Sendable {
 
   public var storedBytes: UInt64 = 0
   /// Of all keys together. Requests, polls and stream opens have a budget of this size each.
+  ///
+  /// An agent's session counts as one stream, however many skills it has.
   public var callsPerSecond: UInt64 = 0
   public var retention = RetentionRule()
   /// By canonical name; no rule is empty.

@@ -4,6 +4,9 @@ internal import Json
 public import TrustMessages
 
 /// A JSON Web Key Set (RFC 7517 section 5). Each entry is either among `keys` or among `skipped`.
+///
+/// A set with a private key is refused. An entry is skipped if it is not for signatures, belongs to another Entra directory, is
+/// malformed, or has an unsupported type, curve, algorithm or size. Keys for encryption and for X.509-SVIDs cause no warning.
 public struct KeySet: Sendable {
   public private(set) var keys: [TrustKey] = []
   public private(set) var skipped: [TrustSkippedKey] = []

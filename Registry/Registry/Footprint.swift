@@ -2,6 +2,9 @@ internal import Base
 internal import Digest
 
 /// The memory that live registrations take, by `Registration.cost`: in all, and for each client.
+///
+/// A client is one IPv4 address or IPv6 /64, so the clients behind one proxy share a bound, except at the edge listener, which
+/// counts by tenant. Entries from before a restart count only towards the total.
 struct Footprint: Sendable {
   /// Bytes that each agent of a registry's capacity adds to its bound in bytes. One with a few short skills costs half.
   static let bytesPerAgent = 1_024

@@ -25,6 +25,10 @@ public struct Registrant: Sendable {
 /// owner. A public one also has an ordinary record in the open registry, which is all that other relays and older nodes
 /// see. So no answer to another relay has to filter private registrations, and the open records and their digests keep
 /// their released form.
+///
+/// Private registrations appear in no HTTP list, metric or command, but a client that registers the same peer id learns that it
+/// is taken. The owner's tag counts towards a skill's 32 tags. A deleted tenant's registrations expire, as its tokens cannot
+/// refresh them. They are told from those of a later tenant by their time of registration, which requires clocks that agree.
 public struct TenantRegistry: Sendable {
   public var registry: Registry
   /// Relay ids of the cluster's nodes that guard tenants' registrations themselves.

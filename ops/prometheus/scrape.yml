@@ -9,6 +9,8 @@ scrape_configs:
     authorization:
       credentials_file: /etc/prometheus/posthouse.token
     scheme: https
+    # 8443 is http_tls in the image and the chart. After `cluster create` it is the agents' port, which serves no metrics:
+    # open http_tls, use that port, and name the cluster's ca.pem under tls_config (docs/operating/monitoring.md).
     static_configs:
       - targets: ["n1.example.org:8443", "n2.example.org:8443", "n3.example.org:8443"]
         # With several clusters, list each one apart under its own name: PosthouseMapsDiffer groups by this label.

@@ -5,6 +5,10 @@ internal import ChannelMessages
 package import RegistryMessages
 
 /// Makes the answer of `discover` from those of the catalogue, the registry and the token API.
+///
+/// Anybody can write `posthouse.queue` into a registration. So the tag is removed if the queue and the skill have different
+/// names, or if the skill has a signed record whose key has not signed the registration. The results do not say whether they
+/// are verified, so text for a model should come from `search`.
 package struct DiscoveryMerge {
   /// The order of the answer.
   private enum Rank: Comparable {

@@ -26,6 +26,9 @@ enum ErasureLimits {
 /// resumes after a crash, and on the next owner of the slot. On loop 0.
 ///
 /// A pass waits until a quorum of replicas has the row, and then asks the `ChannelEraser` of every node in turn.
+///
+/// Two things outlive an erasure. The tenant's registry entries stay until they expire. A node that was down and owned no slots
+/// keeps its usage counts, and a later tenant of the same name is charged with them.
 package final class TenantEraser: @unchecked Sendable {
   private struct Run {
     var org: String

@@ -5,6 +5,9 @@ import PeerRpc
 
 /// Finds out, for `/startupz`, when a node has caught up after its start, so that a rolling upgrade may stop the next one.
 /// Nodes that are down are not waited for: this one must then serve all the more.
+///
+/// A node has caught up when its replicas are in sync, its slots are back and its etcd member votes. A node with a full disk
+/// does not wait.
 package final class StartupWatch: ClusterPart, @unchecked Sendable {
   /// The reason why the node has not caught up; nil for good once it has.
   private let obstacle = Guarded<String?>("asking the other nodes")

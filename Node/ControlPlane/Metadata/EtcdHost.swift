@@ -9,6 +9,10 @@ package import Tls
 
 /// This node's part in the cluster's etcd: the connection, the tunnel, and the member if it runs one. Everything follows from
 /// `record`. Belongs to the cluster's loop.
+///
+/// A member listens only on Unix sockets, and the nodes carry its traffic over their cluster port, so it needs no port and no
+/// certificate. It takes about 125 MiB of disk, mostly for a preallocated log. Backups leave its folder out. After a member has
+/// moved or been replaced, etcd cannot survive another loss for a few seconds.
 package final class EtcdHost: @unchecked Sendable {
   /// The connection to one etcd.
   struct Access {

@@ -5,6 +5,10 @@ package import NodeCore
 /// Counts each tenant's skills against its limit. From any loop.
 ///
 /// This node's count is exact. The other nodes' counts are about a second old, so a burst can pass the limit by that much.
+///
+/// A skill counts from its first worker until its queue is deleted or expires, whether or not it is in memory. Its lanes do not
+/// count, nor does a name that was only called. A node counts its stored queues anew after a start or a failover, and skills
+/// that are created meanwhile can pass the limit too. Existing skills keep working under a lowered limit.
 package final class SkillQuota: Sendable {
   /// No value is 0.
   private let counts: Guarded<[OrgHash: UInt64]> = Guarded([:])

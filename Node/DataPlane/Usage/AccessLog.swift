@@ -3,6 +3,9 @@ package import NodeCore
 import Queue
 
 /// Writes one JSON line for each finished call. Loops only add to a bounded list; the log's own thread formats and writes.
+///
+/// A line is written when the call's end is committed. docs/operating/monitoring.md has its members. The file has mode 0640,
+/// and is opened anew for each write, so rotation needs no signal. A crash loses the waiting lines.
 package final class AccessLog: Sendable {
   struct Entry: Sendable {
     let call: FinishedCall

@@ -2,6 +2,9 @@ package import NodeCore
 package import Queue
 
 /// Adds up the calls that have ended at one shard, until `CallUsageReporter` takes the sums. On the shard's loop.
+///
+/// A call that ends just as its queue moves may be missing. Handler time covers all attempts since the queue last moved or
+/// restarted.
 package final class CallTally {
   package struct Key: Hashable, Sendable {
     package var day: UInt32

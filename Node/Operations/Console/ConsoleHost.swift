@@ -9,6 +9,10 @@ import NodeCore
 
 /// Gathers the console's overview on demand, and keeps the journal. In a cluster it runs on the
 /// cluster's loop, which carries no messages.
+///
+/// The console's API requires an admin token even on loopback, whatever `admin_loopback` says. The page keeps that token in its
+/// tab's session storage. If a node has more skills than its report holds, a row of the overview can lack some of a skill's
+/// lanes, which the skill's own page has.
 package final class ConsoleHost: @unchecked Sendable {
   typealias Reply = @Sendable (Result<[UInt8], Fault>) -> Void
   private enum Question: Hashable, Sendable {

@@ -4,6 +4,10 @@ import Base
 ///
 /// One pass serves all erasures before it. The pause between passes grows with the queue, so that a caller that erases all the
 /// time costs about 1 MiB of writes a second.
+///
+/// A pass writes at most 32 MiB a second. The pause is a second for each MiB in the queue, at least 5 s and at most an hour,
+/// and a pass waits while the disk is short of space or the tenant is suspended. The store frees the bytes only when it reuses
+/// a segment or rewrites a file, for which there is no time limit.
 struct Scrub {
   private static let pauseSeconds: ClosedRange<Int> = 5...3_600
 

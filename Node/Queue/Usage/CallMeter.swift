@@ -3,6 +3,15 @@ import ChannelMessages
 import Digest
 
 /// Decides which account pays for a queue's calls, and collects the calls that have ended (docs/operating/tenants.md).
+///
+/// The caller's account pays: its tenant, or `@CLUSTER` for a guest. The host, which is the skill's tenant, pays only for its
+/// own calls. Each piece of a request is one message, and within one tenant so is each piece of a result. A partner pays one
+/// message and the bytes of its call's last result. Earlier attempts, and jobs that the host retries, count against no daily
+/// quota.
+///
+/// A partner may store a quarter of the host's limit in one queue, and nothing new once the host stores 80% of that limit. If
+/// results take the partner beyond that quarter, or beyond 0.1% once the host stores 90%, its waiting calls fail. So does a
+/// running call whose result or state exceeds its request by over 4 KiB.
 public struct CallMeter {
   public struct Charge: Equatable, Sendable {
     public let account: TenantID

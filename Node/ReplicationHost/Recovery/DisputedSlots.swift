@@ -1,6 +1,9 @@
 import Replication
 
 /// The slots to which `backup resolve` applies. They stay while a new link to a voter starts their polls again.
+///
+/// A disputed slot serves neither its channels nor its tenants, does not move, and its replicas stay untouched. Applying a ring
+/// with one replica also decides for the backup.
 struct DisputedSlots {
   private(set) var slots: [UInt16] = []
 

@@ -15,6 +15,8 @@ import SlotStore
 /// - In a pair, the owner has trimmed its log past the replica's end without a new base.
 /// - The map has dropped the replica, and its node or the owner runs 0.3.0, or the slot first moves to the replica's node.
 /// - The election has counted as clean: a plan had replaced the only follower, or the owner runs on an undetected snapshot.
+///
+/// Such a backup is not encrypted, and has all of the node's data, including tenants that are deleted later.
 final class SetAside: @unchecked Sendable {
   private let node: NodeContext
   private let loop: EventLoop

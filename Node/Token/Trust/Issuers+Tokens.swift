@@ -39,6 +39,9 @@ extension Issuers {
   }
 
   /// The oldest rule that matches a verified token, filled with its claims. Throws `forbidden`.
+  ///
+  /// Rules that match entire claims come before rules that match one word of the scopes. A token is refused if it lacks a claim
+  /// that the rule's name or patterns use, or if that claim would put `/`, `*`, `@` or a space into a pattern.
   func rule(for token: ForeignToken, at now: Now) throws(Fault) -> (
     KeyRecord, TrustRule
   ) {

@@ -3,6 +3,10 @@ internal import Trust
 internal import TrustMessages
 
 /// A tenant's issuers and their rules. Its decisions are for a caller that may manage them.
+///
+/// All rules for one issuer share a source of keys. An API key may change that source only if it has at least the scopes and
+/// the lifetime of each of those rules. A new rule inherits a custom source only from a rule with at least its own scopes and
+/// lifetime.
 struct Issuers {
   /// The records with the issuers' keys, by URL. One outlasts rules that expire.
   private var sources: [[UInt8]: KeyRecord] = [:]

@@ -5,6 +5,13 @@ internal import Trust
 internal import TrustMessages
 
 /// Another cluster: its card, the exports to it, its guests, and what polling it has shown.
+///
+/// One node at a time holds all peers' accounts, and they fail over like a tenant's. Until then no guest can sign in. A peer
+/// starts with the quota of a new tenant, may fill a quarter of a queue, and its polls count against its limit of calls. A
+/// refused sign-in counts against that quota only if the peer has too many guests, or while a reused name is being cleared.
+///
+/// After a restore, a peer that the backup lacks is gone, a `federation admit` may have to be repeated, and an export whose key
+/// the backup lacks must be withdrawn by hand.
 struct Peer {
   var account: TenantRecord
   /// nil: its row is not loaded yet, or is damaged.

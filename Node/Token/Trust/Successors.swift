@@ -10,6 +10,11 @@ internal import TrustMessages
 /// 1. Its first sign-in stores it, and withdraws what the peer's account has (`Peer.meet`).
 /// 2. The host has every node withdraw the grants (`withdrawGrants`).
 /// 3. The host has it admitted (`admit`). Until then, each of its sign-ins starts again at 2.
+///
+/// That sign-in also cancels the jobs from before the successor's creation. Grants and exports that were first made after its
+/// creation are preserved. Until the sign-in, the successor can find the exports that name its predecessor. A predecessor's
+/// agents stay in channels' rosters, and changing their role would grant the channel to the name again. If this cluster learns
+/// of a successor late, after an upgrade or a restore, that tenant loses the channels that it joined in its first six minutes.
 struct Successors {
   /// In an assertion: when the tenant was created, in milliseconds since 1970; 0 for the first of its name.
   /// Version 0.2.0 sends none.
