@@ -1,24 +1,37 @@
 #!/usr/bin/env python3
-"""Writes the figures of `bench calls` from docs/benchmarks.json into the benchmarks' page and the README.
+"""Writes the page of all benchmarks' results, and the main figures into the benchmarks' page and the README.
 
-A block lies between `<!-- figures: NAME -->` and `<!-- end of figures -->`. docs_check.py fails for a stale one."""
+docs/benchmarks.json has the figures of `bench calls`, and docs/benchmarks.toml all others. In a written page, a block
+lies between `<!-- figures: NAME -->` and `<!-- end of figures -->`. docs_check.py fails for a stale block or page."""
 
 import json
 import pathlib
 import re
-from collections.abc import Mapping, Sequence
+import tomllib
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 RESULTS = "docs/benchmarks.json"
+MEASUREMENTS = "docs/benchmarks.toml"
+RESULTS_PAGE = "docs/reference/benchmark-results.md"
 PAGES = ("docs/benchmarks.md", "README.md")
 BLOCK = re.compile(r"^<!-- figures: (\S+) -->\n.*?^<!-- end of figures -->$", re.M | re.S)
 OURS = "Posthouse"
 # With more of a core in use by other work, times are not to be trusted.
 QUIET_CORES = 0.25
 
+RESULTS_HEAD = f"""# Benchmark results
+
+<!-- Made from {RESULTS} and {MEASUREMENTS} by ops/dev/docs_figures.py. Do not edit. -->
+
+This page has every measured figure, with its command and method.
+[Benchmarks](../benchmarks.md) explains the main ones."""
+
 # The rows of the file, by `name/nodes`.
 Results = Mapping[str, Any]
+# The tables of docs/benchmarks.toml, whose opening comment describes their keys.
+Measurements = Mapping[str, Any]
 
 
 class Table(NamedTuple):
@@ -57,6 +70,11 @@ TABLES = {
             "crowd/1": STREAMS,
             "channel/1": "messages/s",
         },
+    ),
+    "main-payloads": Table(
+        "one node",
+        ["JetStream"],
+        {"prompt/1": "calls/s", "tokens/1": "", "paced/1": "p50|disk", "channel/1": "send: messages/s"},
     ),
     "release": Table("one node", ["baseline"], {"rate/1": "all CPU", "channel/1": "messages/s"}),
 }
@@ -147,6 +165,33 @@ def with_fresh_figures(text: str, results: Results) -> str:
     return BLOCK.sub(block, text)
 
 
+def measurement_blocks(measurement: Measurements, results: Results) -> Iterator[str]:
+    if "call_tables" in measurement:
+        tables = [table_block(TABLES[name], results) for name in measurement["call_tables"]]
+        yield from (f"### {measurement['title']}", measurement["method"], *tables)
+    elif measurement["results"]:
+        yield f"### {measurement['title']}"
+        command = f"Command: `{measurement['command']}`. " if "command" in measurement else ""
+        yield f"{command}Commit: {measurement['commit']}."
+        yield from (measurement.get("method", ""), measurement["results"])
+
+
+def results_page(results: Results, measurements: Measurements) -> str:
+    blocks = [RESULTS_HEAD, measurements["conditions"]]
+    for name, part in measurements.items():
+        if isinstance(part, dict):
+            blocks += [f"## {part['title']}", part.get("introduction", "")]
+            blocks += [conditions_block(results)] if name == "calls" else []
+            for measurement in part.values():
+                if isinstance(measurement, dict):
+                    blocks += measurement_blocks(measurement, results)
+    return "\n\n".join(block.strip() for block in blocks if block) + "\n"
+
+
+def read_measurements() -> Measurements:
+    return tomllib.loads((ROOT / MEASUREMENTS).read_text())
+
+
 def read_results() -> Results:
     results: Results = json.loads((ROOT / RESULTS).read_text())
     return results
@@ -160,7 +205,13 @@ def check_figures(texts: Mapping[str, str], results: Results) -> list[str]:
     ]
 
 
+def check_results_page(text: str, results: Results, measurements: Measurements) -> list[str]:
+    is_fresh = text == results_page(results, measurements)
+    return [] if is_fresh else [f"{RESULTS_PAGE}: not fresh, run ops/dev/docs_figures.py"]
+
+
 def main() -> None:
+    (ROOT / RESULTS_PAGE).write_text(results_page(read_results(), read_measurements()))
     for page in PAGES:
         file = ROOT / page
         file.write_text(with_fresh_figures(file.read_text(), read_results()))

@@ -43,6 +43,7 @@ int sys_write_all(int fd, const void *bytes, size_t count);
 /// Leaves heap and stacks out of core dumps of this process; 0, or -1 with errno.
 int sys_dump_no_memory(void);
 /// Blocks of up to `block_bytes` come from a heap, and up to `free_bytes` at the end of each heap stay with the process.
+/// A page that went back to the kernel would cost a fault when it is next touched.
 void sys_keep_memory(int block_bytes, int free_bytes);
 /// Limits glibc to `count` arenas (mallopt(3), M_ARENA_MAX), unless the environment sets a limit.
 void sys_limit_arenas(int count);

@@ -1,4 +1,9 @@
-"""The cost of the WebAssembly module beside the native library. See docs/contributing/benchmarking.md."""
+"""The cost of the WebAssembly module beside the native library.
+
+The back ends take turns, and use a credential. The rows `rate`, `single` and `large` are the CPU time of all threads
+for an echo, and fail above twice the native time. The row `message` is the same for a channel's message in Python,
+and fails above three times. The row `start` is the time from a process's start to its first result, and fails above
+one second. The row `cold` is the same with an empty cache, and has no limit."""
 
 import argparse
 import contextlib

@@ -2,6 +2,11 @@ import Foundation
 
 /// Messages that are kept and delivered: our node with its archive on and off, on both wires, beside brokers that keep theirs.
 /// All servers take a turn in each round; figures and ratios are medians over the rounds.
+///
+/// Without `--no-pace`, each run is repeated at half its rate. On a virtual machine, those latencies can mostly measure the
+/// host. While both cores and the disk are busy, some hosts pause the whole machine for about 25 ms of every 100 ms, and
+/// every message that is due during a pause counts as late. `taskset -c 1` keeps client and server on one core, which avoids
+/// the pauses.
 struct ArchiveBench {
   let options: Options
 

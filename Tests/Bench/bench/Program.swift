@@ -5,6 +5,14 @@ import Glibc
 nonisolated(unsafe) private var interruptPipe: [Int32] = [-1, -1]
 
 /// Measures a node beside what the machine can do at best, in the same run.
+///
+/// The servers run on loopback. Clients and servers share the machine, and nothing is pinned. At the full rate, at most 256
+/// messages (16 with 100 channels) and 512 KiB are in flight to each subscriber, after half a second of warm-up. At a fixed
+/// rate, latency counts from when a message was due, so a stall of client or server shows in it. CPU is the user and system
+/// time of all the server's threads, in ticks of 10 ms.
+///
+/// Rates vary from run to run. To compare two builds, use the CPU per delivery over seven rounds or more, or
+/// ops/dev/profile. Figures with the archive on depend on the disk, so do not measure them on tmpfs.
 @main struct Program {
   /// Everything a run found out, for `-o json`.
   struct Report: Encodable {

@@ -1,6 +1,10 @@
 import Foundation
 
 /// The relay beside the yardstick: limit - node - limit - node - limit for each shape and size.
+///
+/// `limitgrpc` forwards without authorization, ordering, storage or limits. It copies a payload for each subscriber, while
+/// the node shares one buffer, so with large messages the node can be faster. With one subscriber and small messages, the
+/// client limits the yardstick's rate, and the CPU columns say more.
 struct RelayBench {
   let options: Options
   private let loader: Loader

@@ -1,4 +1,9 @@
-"""The caller and the worker on Celery. docs/contributing/benchmarking.md gives the reasons for the settings."""
+"""The caller and the worker on Celery.
+
+One worker process uses a Redis of its own, with an append-only file and the parser hiredis. As in Posthouse, a job
+is acknowledged after it has run, and its result is stored. The worker prefetches 128 tasks, as Celery's guide to
+optimizing advises for short tasks (https://docs.celeryq.dev/en/stable/userguide/optimizing.html). Its solo pool
+hands no task to another process. The guide's transient queues are left out, because they can lose jobs."""
 
 import asyncio
 import contextlib

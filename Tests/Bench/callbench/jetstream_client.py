@@ -1,7 +1,18 @@
-"""The caller and the worker on JetStream. docs/contributing/benchmarking.md gives the reasons for this design.
+"""The caller and the worker on JetStream.
 
 A request starts with its reply subject, a space and its number. Each message of a result starts with that number
-and its kind."""
+and its kind.
+
+Requests go through a work queue in files to a push consumer. The worker stores the result in a second stream, and
+then acknowledges the request. It runs the same handler as ours, and bundles parts by the same rule. A job has a
+`Nats-Msg-Id`, and its result has its own subject. These choices favour JetStream:
+
+- Payloads are not encrypted end to end, and the clients sign in with a static token.
+- The stream republishes stored parts to the caller, which therefore needs no consumer.
+- The clients publish asynchronously. The worker asks for an acknowledgement only every 2 MiB and for the last part.
+- Only a streamed result gets a task of its own. Stored results are never deleted.
+
+In the column "JetStream, unstored", the worker replies on a plain subject, so a disconnected caller loses the reply."""
 
 import asyncio
 import contextlib

@@ -14,7 +14,7 @@ from harness.node import ROOT
 
 FILE = "docs/benchmarks.json"
 # A run changes these files itself.
-OUTPUTS = (FILE, "docs/benchmarks.md", "README.md")
+OUTPUTS = (FILE, "docs/benchmarks.md", "docs/reference/benchmark-results.md", "README.md")
 
 
 def busy_cores() -> float:

@@ -76,6 +76,7 @@ def count_system_calls(pids, seconds):
 
 
 def idle(system, options):
+    """The servers' system calls before any agent connects. `perf stat` counts them, which requires root."""
     figures = {"idle: servers' system calls/s": count_system_calls(system.pids, options.secs)}
     if etcd := [pid for words in thread_files(system.pids, "children") for pid in words]:
         figures["idle: etcd's system calls/s"] = count_system_calls(etcd, options.secs)
@@ -83,11 +84,13 @@ def idle(system, options):
 
 
 def latency(system, options):
+    """Echoes of 1 KiB, one at a time."""
     result = repeat(system, "echo", 1, options.secs)
     return {f"1 in flight: {name}, us": result[name] * 1e6 for name in ("p50", "p99")}
 
 
 def rate(system, options):
+    """Echoes of 1 KiB, with 64 in flight."""
     meter = meter_calls(system)
     result = repeat(system, "echo", 64, options.secs)
     figures = {"calls/s": result["rate"], "p99, us": result["p99"] * 1e6}
@@ -95,6 +98,7 @@ def rate(system, options):
 
 
 def jobs(system, options):
+    """Echoes with idempotency keys, while every server syncs."""
     alone = repeat(system, "job", 1, options.secs / 3)
     meter = meter_calls(system)
     result = repeat(system, "job", system.jobs_in_flight, options.secs)
@@ -103,6 +107,7 @@ def jobs(system, options):
 
 
 def visits(system, options):
+    """An agent connects, calls and closes, in a running process."""
     meter = Meter(system, caller=system.caller)
     settings = system.settings["newcomer"] | {"first_request": system.first_request}
     result = system.caller.ask(["visit", settings, options.secs], options.secs + START_SECONDS)
@@ -110,6 +115,7 @@ def visits(system, options):
 
 
 def prompt(system, options):
+    """Requests of 100 kB, with results of 1 KiB."""
     alone = repeat(system, "prompt", 1, options.secs / 3)
     meter = meter_calls(system)
     result = repeat(system, "prompt", 16, options.secs)
@@ -119,6 +125,7 @@ def prompt(system, options):
 
 
 def tokens(system, options):
+    """32 calls whose results have 200 parts of 6 bytes."""
     return {"32 bursts: tokens/s": repeat(system, "tokens", 32, options.secs)["rate"] * len(parts_of(TOKENS))}
 
 
@@ -133,14 +140,17 @@ def paced_streams(system, streams, seconds):
 
 
 def paced(system, options):
+    """100 streams of 40 tokens a second."""
     return paced_streams(system, 100, 2 * options.secs)
 
 
 def crowd(system, options):
+    """1,000 streams of 40 tokens a second."""
     return paced_streams(system, 1_000, 2 * options.secs)
 
 
 def channel(system, options):
+    """One sender and one reader, with `send` and with the blocking `post`."""
     figures = {}
     count = max(1, round(options.secs * MESSAGES_A_SECOND))
     # `post` has a window of 256 messages.
@@ -156,11 +166,13 @@ def channel(system, options):
 
 
 def large(system, _):
+    """One result of 64 MiB, in parts of 512 KiB."""
     mebibytes = sum(map(len, parts_of(LARGE))) >> 20
     return {f"result of {mebibytes} MiB: MiB/s": mebibytes / repeat(system, "large", 1, 0)["p50"]}
 
 
 def start(system, _):
+    """A new process makes one call."""
     since_start = []
     since_import = []
     for _ in range(3):
@@ -176,6 +188,7 @@ def start(system, _):
 
 
 def backlog(system, options):
+    """1,000 and 100,000 calls wait for a worker."""
     figures = {}
     for depth in (1_000, 10_000 if options.quick else 100_000):
         system.worker.stop()

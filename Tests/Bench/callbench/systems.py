@@ -1,4 +1,11 @@
-"""The systems under test: servers on loopback, and their agents' processes. All stop with the given ExitStack."""
+"""The systems under test: servers on loopback, and their agents' processes. All stop with the given ExitStack.
+
+The caller connects to the first node and the worker to the last. The queue's owner and the leaders of JetStream's
+streams and consumer are on the first node. Both systems use TLS between their nodes. Agents prefer X25519, and the
+benchmark prints the group that each server picks.
+
+Three nodes run with `cluster.profile=local`, whose membership probes are twice as frequent as the default's. `--set
+cluster.profile=lan` gives the default."""
 
 import argparse
 import asyncio

@@ -1,4 +1,9 @@
-"""The caller and the worker on Taskiq. docs/contributing/benchmarking.md gives the reasons for the settings."""
+"""The caller and the worker on Taskiq.
+
+One worker process uses a stream in a Redis of its own, with an append-only file, hiredis, uvloop and orjson. As in
+Posthouse, a job is acknowledged after it has run, and its result is stored. The worker does not parse arguments, and
+prefetches 128 tasks, as Taskiq's manual advises for high rates (https://taskiq-python.github.io/guide/cli.html). The
+caller polls for results, with a pause of 0.5 ms for each job in flight."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""What mostly idle agents, slow calls and stored jobs cost, beside JetStream. See docs/contributing/benchmarking.md."""
+"""What mostly idle agents, slow calls and stored jobs cost, beside JetStream. rows.py describes the rows."""
 
 import argparse
 import collections

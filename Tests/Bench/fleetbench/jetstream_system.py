@@ -1,6 +1,9 @@
 """JetStream's side. A skill is a durable consumer of the tenant's work queue, and a job has a subject of its own.
 
-A second stream stores the parts of results, and republishes them to the caller. An empty part ends a result."""
+A second stream stores the parts of results, and republishes them to the caller. An empty part ends a result.
+
+A job's id is deduplicated for a day, and `fetch` reads the parts with an ordered consumer. JetStream encrypts
+nothing, and checks no credential."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,8 @@
-"""The measurements. Each runs once on new servers, and returns its figures by name. Every figure is a cost."""
+"""The measurements. Each runs once on new servers, and returns its figures by name. Every figure is a cost.
+
+The servers have no TLS and no memory limit. Memory is the growth of the resident set. Idle CPU time counts from 2 to
+6 s after the agents have started, and from 3 to 6 s after they are killed. The figures of the network require root,
+for a network namespace."""
 
 import os
 import time
@@ -69,6 +73,7 @@ def idle_fleet(system: System, count: int, skills_each: int) -> IdleFleet:
 
 
 def idle_skills(system: System, count: int) -> Figures:
+    """Agents serve 100 skills each, without calls. The server is killed and started, and then the agents are killed."""
     fleet = idle_fleet(system, count, SKILLS_OF_AGENT)
     fleet.program.kill()
     time.sleep(3)
@@ -80,6 +85,7 @@ def idle_skills(system: System, count: int) -> Figures:
 
 
 def idle_agents(system: System, count: int) -> Figures:
+    """Each agent serves one skill, without calls."""
     fleet = idle_fleet(system, count, 1)
     return fleet.figures | {
         "server's memory, kB/agent": fleet.servers.resident / count / 1e3,
@@ -91,6 +97,7 @@ def idle_agents(system: System, count: int) -> Figures:
 
 
 def slow_calls(system: System, count: int) -> Figures:
+    """Calls with prompts of 100 kB wait for their handlers."""
     account, worker = one_worker(system)
     caller = system.run(readers, account, count, order(2, 180, PROMPT))
     caller.step()
@@ -106,6 +113,7 @@ def slow_calls(system: System, count: int) -> Figures:
 
 
 def stored_jobs(system: System, count: int) -> Figures:
+    """Jobs of 100 bytes wait for a worker. The server is killed and started."""
     account, worker = one_worker(system)
     worker.step()
     caller = system.run(submitter, account, count, order(prompt=bytes(JOB_BYTES - ORDER.size)))
@@ -120,6 +128,7 @@ def stored_jobs(system: System, count: int) -> Figures:
 
 
 def stored_streams(system: System, count: int) -> Figures:
+    """Jobs store 1,000 tokens each, side by side. Their streams are fetched one at a time."""
     account, _ = one_worker(system)
     figures = {}
     for name, pause in (("written at once", 0), ("written at 100/s", 0.01)):

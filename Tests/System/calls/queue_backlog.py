@@ -7,7 +7,13 @@ both      work and purge, each on a copy of one backlog
 failover  the queue's owner, one of three nodes, is killed
 upgrade   version 0.3.0 stores the backlog, which goes through an upgrade, a rollback and an upgrade
 
-With --timed 1, as in `ops/dev/bench backlog`, a time beyond its bound is a failure."""
+With --timed 1, as in `ops/dev/bench backlog`, a time beyond its bound is a failure.
+
+One call of the other tenant may take 50 ms of the node's CPU time, and the queue must answer within 2 s of its
+failover. Peak memory is counted without mapped files. The node has one loop. It reads its limit from a control
+group's file in a private mount, or without root from `memory.limit`, and the kernel does not enforce it.
+
+At the full count, a node stores two million jobs within 512 MiB, and a queue three million results."""
 
 # /// rows
 # [defaults]

@@ -5,7 +5,10 @@ abandoned  --abandoned skills whose workers have left; the SDK serves the sample
 served     --served skills whose workers are idle
 
 The skills belong to --tenants tenants. With --timed 1, as in `ops/dev/bench skills`, the script also measures the
-resting node, and a time beyond its bound is a failure. --share 0.25 leaves the restarted node a quarter of a core."""
+resting node, and a time beyond its bound is a failure. --share 0.25 leaves the restarted node a quarter of a core.
+
+At rest, the node may use 1 % of a core with 100,000 abandoned skills, and 2 % with 10,000 served ones, in one of the
+first six windows of 10 s."""
 
 # /// rows
 # [skill-crowd]

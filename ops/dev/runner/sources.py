@@ -17,7 +17,8 @@ TESTS = ("Tests/", "python/tests/")
 HARNESS = ("Tests/System/harness/", "Tests/System/specclient/")
 # The pages, and the tools that only make or check them.
 PAGES = re.compile(
-    r".*\.md|docs/(images/.*|benchmarks\.json)|llms\.txt|mkdocs\.yml|ops/dev/(docs|words|gen_\w+_docs|generated_pages).*"
+    r".*\.md|docs/(images/.*|benchmarks\.(json|toml))|llms\.txt|mkdocs\.yml|"
+    r"ops/dev/(docs|words|gen_\w+_docs|generated_pages).*"
 )
 # A target of Package.swift, with its folder and the targets that it imports.
 TARGET = re.compile(r'"(\w+)",\s*(?:dependencies: \[[^\]]*\], path: )?"(Tests/[^"]+)"(?:,\s*\[([^\]]*)\])?')
