@@ -7,13 +7,15 @@ let common: [SwiftSetting] = [
   .enableUpcomingFeature("InternalImportsByDefault"),
   .enableUpcomingFeature("MemberImportVisibility"),
   .treatAllWarnings(as: .error),
-  // Programs and suites share one build in the release configuration, with or without optimisation.
+  // Programs and suites share one build in the release configuration, with or without optimisation. So the suites run
+  // the code that ships, and testing adds no measurable compile time.
   .unsafeFlags(
     ["-enforce-exclusivity=unchecked", "-enable-testing"], .when(configuration: .release)),
 ]
 let strict: [SwiftSetting] = common + [.strictMemorySafety()]
 
 /// For code that runs once or for an operator: it compiles five times as fast (docs/contributing/building.md).
+/// `-Osize` would save a tenth of the compile time at most.
 let unoptimised: [SwiftSetting] = [.unsafeFlags(["-Onone"])]
 
 // Each call below names a target, its folder, and exactly the targets that it imports. HouseTests checks the lists.
@@ -72,6 +74,24 @@ func loader(_ name: String, _ libraries: [String]) -> Target {
     cSettings: loadSettings,
     linkerSettings: libraries.map { .linkedLibrary($0) })
 }
+
+// Why each C library is used (docs/decisions/0002-dependencies.md):
+// - OpenSSL: TLS, HMAC, SHA-256, random bytes and comparisons in constant time. Nobody should write these.
+// - libsodium: agents' X25519 and Ed25519. It signs and verifies in half of libcrypto's time, and that is most of a
+//   message's cost.
+// - SQLite: an agent's directory. It is one file, has transactions, and is on every machine.
+// - PCRE2: patterns in skills' JSON Schemas. Generated schemas use lookahead, which RE2 lacks. The rest of the check is
+//   ours, because Debian 12's valijson and RapidJSON do not support draft 2020-12.
+// - nghttp2: all of HTTP/2, which gRPC needs, with ten years of hardening.
+// - ngtcp2: QUIC's loss recovery, congestion control and migration. It does no I/O, so it runs on our loops.
+// - GnuTLS: QUIC's handshake. Debian's ngtcp2 supports no other TLS library, so a program that speaks QUIC links two.
+// - nghttp3: only QPACK. With our own framing, a malformed request costs its stream and not the connection.
+// - RocksDB: the index of runs, and all other rows. An index of our own would need compaction and years of crash tests.
+// - xxHash: XXH64 for names, as SLIM's wire fixes it, and XXH3-128, which is fast enough for every stored byte.
+// - ISA-L: CRC-32C with the processor's instructions. Table-driven Swift is an order of magnitude slower.
+// - libstemmer: the reference implementation of the Snowball stemmers, for the catalogue's search.
+// - libzstd: compression in etcd's tunnel. RocksDB links it already, and zlib's window of 32 KiB is smaller than a map.
+// - toml++: the settings file, with errors by line and column. A parser of our own would be a second language to prove.
 
 /// The calls that `Tests/Simulators/machine` takes over in the program that links it.
 let simulatedCalls = """
@@ -145,7 +165,7 @@ let package = Package(
       ["Base", "Digest", "DiskFiles", "NodeLog", "Report", "Runs", "CRocksDB", "CRocksReads"],
       linking: ["CRocksCrc"]),
 
-    // Proto: the wire.
+    // Proto: the wire. Each schema package is a target, so that others wait only for the schemas that they use.
     target("Codec", "Proto/Codec", ["Base"]),
     target("AdminMessages", "Proto/Messages/Admin", ["Codec", "TrustMessages"], optimised: false),
     target("ChannelMessages", "Proto/Messages/Channel", ["Codec"]),

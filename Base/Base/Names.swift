@@ -160,6 +160,8 @@ public enum Family: UInt8, Sendable, CaseIterable {
 
 /// 16 bytes: XXH64 of the canonical name, big-endian (its top bits are the slot), then the first
 /// 8 bytes of SHA-256(family, name, id). `Digest` makes it.
+///
+/// A channel's name row catches a collision, and the second name is refused.
 public struct ChannelID: Hashable, Sendable, Comparable {
   public var high: UInt64
   public var low: UInt64

@@ -1,6 +1,7 @@
 /// Tables of the store. The raw value is part of the format.
 public enum Table: UInt8, Sendable, CaseIterable {
-  /// Format version, node identity, slot state.
+  /// Format version, node identity, slot state. The keys: `format`; `c...` for the node in its cluster (`ClusterRows`);
+  /// `m...` for the cluster's metadata; `lh` and `lr` after a loss; `log`; `backup`.
   case meta = 0
   /// channel id (16) + first sequence (8, big-endian) -> record.
   case records = 1

@@ -4,6 +4,10 @@ internal import Report
 
 /// The database that is open now. When a full disk has ended its log it is opened anew, and callers that ask for it then wait
 /// until that is done.
+///
+/// RocksDB does not recover from a failed write: it may log the next write under the same number, or refuse all further
+/// ones. Exiting instead of reopening would close every agent's stream, and leave a node without a supervisor down. A long
+/// read delays the reopening.
 final class CurrentDatabase: Sendable {
   private struct State {
     var database: Database?

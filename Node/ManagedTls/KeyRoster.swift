@@ -4,6 +4,14 @@ package import Base
 ///
 /// The roster is a state-based CRDT: every field only grows, so nodes agree in whichever order they merge. This file has the
 /// decisions, and uses no cryptography, clock or I/O.
+///
+/// A node sends its roster, over admitted links, to each node that has not shown the same one. A merge takes the union of
+/// the keys, hosts and CAs, and the latest status, loaded stage and phase. It never changes an admitted key's id or name,
+/// and a node evicts any other key that claims its id. A node's key never changes, so open links outlast renewals and
+/// replacements of the CA.
+///
+/// If two nodes propose a CA at once, all nodes trust both until the later one is `sole`. A node that joins meanwhile gets
+/// its sponsor's roster, and the sponsor's next acknowledgement carries the new key, so no phase passes that node by.
 package struct KeyRoster: Sendable, Equatable {
   /// A merge keeps the later status.
   package enum Status: UInt8, Sendable {

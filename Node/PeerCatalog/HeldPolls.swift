@@ -7,7 +7,7 @@ public import TrustMessages
 /// A peer cannot tell a connection that has died in silence from a quiet one, and would miss a revocation until its timeout. This
 /// side can tell: each answer is followed by the next request. If that stays out, a *wake-up* on a new connection has the peer
 /// poll again. So does a node that has just got the peers' accounts, as their requests may wait at a node that is gone. An idle
-/// pair therefore needs no heartbeat. Times are monotonic.
+/// pair therefore needs no heartbeat, which proxies would buffer. Times are monotonic.
 public struct HeldPolls<Reply> {
   /// Longer than a peer's pause between two requests, and short enough for a revocation to arrive within 5 s.
   static var wakeUpDelay: Interval { .milliseconds(1_500) }

@@ -43,6 +43,8 @@ enum JoinText {
 }
 
 /// A bearer secret as it is shown once: prefix, then base32 of address (16 bytes) and 32 random bytes.
+///
+/// The address finds the row, which holds only the SHA-256 of the secret. Digests are compared in constant time.
 package struct Credential {
   package enum Kind: String {
     case apiKey = "sk_live_"

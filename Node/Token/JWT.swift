@@ -43,6 +43,10 @@ public struct TokenClaims: Equatable, Sendable {
 
 /// JSON Web Tokens (RFC 7519), HS256 only (RFC 7518 section 3.2). Pure arithmetic: about 2 us each way.
 /// Whether the key behind a token still lives is asked of the engine, not of the token.
+///
+/// The header has `kid`, and no other algorithm is accepted, whatever the header says. The claims include `iss`, `sub`,
+/// `org`, `scope`, `iat` and `exp`. The usual issuer is `skytale-api`, as the service of Skytale's SDK calls itself. A token
+/// may last for days, because SLIM applications present a static one.
 public enum JWT {
   package static let unknownKey: Fault = refusal("unknown signing key")
 

@@ -3,7 +3,8 @@
 
   usage: ops/package/glibc.py FILE ...
 
-The files are changed in place. If they still require a newer symbol, the tag is that of this machine's glibc."""
+The files are changed in place. If they still require a newer symbol, the tag is that of this machine's glibc.
+Relinking would not reach Debian's RocksDB, and a bundled libstdc++ would require glibc 2.36."""
 
 import os
 import pathlib

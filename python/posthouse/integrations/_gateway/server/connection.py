@@ -5,6 +5,8 @@ and headers must arrive within 10 s, or it gets 408 ``request_timeout``. Beyond 
 ``headers_too_large``. A connection is closed after 10 s in a TLS handshake, after 75 s without a request, or after
 30 s with a full send buffer."""
 
+# Each request is parsed twice. A subclass of uvicorn's protocol would parse once, but would require one release of it.
+
 from __future__ import annotations
 
 import asyncio
