@@ -2,10 +2,9 @@
 """Checks the documents: every link resolves (file and heading), every top folder has a README, every row of
 the error catalogue is described, every decision is listed, llms.txt has every page for users, those pages leave other
 projects and manual setups to docs/compatibility, the guides stand alone, terms are defined, the pages of errors and
-settings are fresh, the tests in proofs.md exist, excerpts match their files, the benchmarks' figures match their file
-of results, and each written page is within its budget of words."""
+settings are fresh, excerpts match their files, the benchmarks' figures match their files of results, and each written
+page is within its budget of words."""
 
-import glob
 import json
 import pathlib
 import re
@@ -15,7 +14,7 @@ import textwrap
 from typing import NamedTuple
 
 from docs_budgets import check_budgets, check_totals, read_budgets, read_pages, word_counts
-from docs_figures import check_figures, read_results
+from docs_figures import RESULTS_PAGE, check_figures, check_results_page, read_measurements, read_results
 
 LINK = re.compile(r"(?<!!)\[[^\]]*\]\(([^)\s]+)\)|!\[[^\]]*\]\(([^)\s]+)\)")
 CARD_LINES = 40
@@ -34,8 +33,6 @@ ITALICS = re.compile(r"(?<![*\w])\*(\w[^*]*)\*(?![*\w])")
 CODE_BLOCK = re.compile(
     r"(?:^<!-- excerpt: (?P<source>\S+) -->\n)?^```(?P<language>\w*)\n(?P<code>.*?)^```$", re.M | re.S
 )
-PROOFS = pathlib.Path("docs/contributing/proofs.md")
-TEST_FOLDERS = (".", "Tests/System/*", "Tests/Suites/*", "Tests/Released", "python/tests")
 
 
 class OtherWay(NamedTuple):
@@ -131,23 +128,6 @@ def check_decisions() -> list[str]:
         for page in sorted(folder.glob("[0-9]*.md"))
         if page.name not in index
     ]
-
-
-def check_proofs(text: str) -> list[str]:
-    """Each promise names a test, and each test is a file, a target or a Swift suite."""
-    sources = "".join(file.read_text() for file in pathlib.Path("Tests").glob("Suites/**/*.swift"))
-    suites = set(re.findall(r"(?:struct|class) (\w+Tests)\b", sources))
-    rows = "".join(re.findall(r"^\| promise \| test \|\n.*\n((?:\|.*\n)+)", text, re.M)).splitlines()
-    found = [] if rows else [f"{PROOFS}: no table of promises"]
-    for row in rows:
-        promise, _, tests = row.strip("| ").partition(" | ")
-        names = [command.split()[0] for command in re.findall(r"`([^`]+)`", tests)]
-        if not names:
-            found.append(f"{PROOFS}: {promise}: names no test")
-        for name in names:
-            if name not in suites and not any(glob.glob(f"{folder}/{name}") for folder in TEST_FOLDERS):
-                found.append(f"{PROOFS}: {name}: no such test")
-    return found
 
 
 def is_for_users(page: pathlib.Path) -> bool:
@@ -257,8 +237,9 @@ def main() -> int:
     pages = [pathlib.Path(name) for name in texts]
     guide = pathlib.Path("llms.txt")
     found = check_links([*pages, guide]) + check_cards() + check_errors() + check_decisions() + check_guide(guide)
-    found += check_proofs(PROOFS.read_text()) + check_budgets(word_counts(texts), read_budgets())
+    found += check_budgets(word_counts(texts), read_budgets())
     found += check_totals(read_budgets()) + check_figures(texts, read_results())
+    found += check_results_page(texts[RESULTS_PAGE], read_results(), read_measurements())
     for page in pages:
         text = texts[str(page)]
         found += check_other_projects(page, text) + check_stands_alone(page, text) + check_excerpts(page, text)

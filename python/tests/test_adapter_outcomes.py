@@ -1,4 +1,6 @@
-"""What the bridges and a model's tools report. Tests/System/bridges/frameworks.py tests the agent frameworks."""
+"""What the bridges and a model's tools report. Tests/System/bridges/frameworks.py tests the agent frameworks.
+
+An adapter guesses no outcome, and by default streams no inner text of a run."""
 
 import asyncio
 import json

@@ -1,4 +1,7 @@
-"""Who may call and serve a skill: secrets, verified callers, tenants and bound keys."""
+"""Who may call and serve a skill: secrets, verified callers, tenants and bound keys.
+
+Only permitted agents call a skill. A caller cannot read or answer others' calls, and a worker without the skill's
+secret can neither read nor answer any."""
 
 import functools
 import threading

@@ -1,4 +1,6 @@
-"""Jobs: handles, progress, delays and idempotency keys."""
+"""Jobs: handles, progress, delays and idempotency keys.
+
+Calls with one idempotency key are one call, and a job goes on without its caller."""
 
 import asyncio
 import functools

@@ -1,4 +1,6 @@
-"""Handlers' errors, retry policies and dead letters."""
+"""Handlers' errors, retry policies and dead letters.
+
+A call is retried by its policy, and becomes a dead letter when its attempts are used up."""
 
 import asyncio
 import functools

@@ -1,4 +1,6 @@
-"""What a credential's API key may serve, and what a worker does once its credential has expired."""
+"""What a credential's API key may serve, and what a worker does once its credential has expired.
+
+An expired worker starts no call, and a credential's key serves and exports only the credential's skills."""
 
 import pathlib
 import threading

@@ -1,4 +1,6 @@
-"""Which worker gets a call, and when: groups, affinity, fairness and nested calls."""
+"""Which worker gets a call, and when: groups, affinity, fairness and nested calls.
+
+Tenants take turns, affinity keys keep their worker, and groups keep their order."""
 
 import asyncio
 import functools

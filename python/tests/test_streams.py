@@ -1,4 +1,6 @@
-"""Streams: parts, retries in mid-stream, backpressure and memory."""
+"""Streams: parts, retries in mid-stream, backpressure and memory.
+
+A stream reports a retry that differs from the parts already read, and a slow reader holds up only its own handler."""
 
 import asyncio
 import contextlib

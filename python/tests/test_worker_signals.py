@@ -1,4 +1,6 @@
-"""Workers in processes of their own, which get signals in the middle of a job."""
+"""Workers in processes of their own, which get signals in the middle of a job.
+
+A worker drains on SIGTERM."""
 
 import json
 import os

@@ -6,6 +6,22 @@ import Seeded
 
 /// All calls of one skill, as its callers and handlers see them. It checks each event against the call's options, and accepts an
 /// error or a repetition only where an option or a fault explains it.
+///
+/// It checks these promises:
+/// - Every call has an outcome. A result is that of one attempt, all readers get the same one, and the status agrees.
+/// - No two workers hold one call, and no worker exceeds its concurrency. A group's calls run one at a time, in order.
+/// - Attempts rise, and stay within the limits of the caller and of each worker that has started the call.
+/// - No call starts before its delay has passed, after its deadline or result, or at a worker that excludes its tenant. No
+///   worker has to return a call.
+/// - A strict key refuses another request.
+/// - One answer to a question wins, and the handler gets that one (`CallJournal`). A question uses no attempt.
+/// - A handler starts from the newest confirmed state, or a later one. This is not checked for a call that has left a lane.
+/// - A result has each settled part once, and a question follows those parts. A cursor never joins the parts of two
+///   attempts.
+/// - An addressed call starts only at its worker, and a result names the worker that has finished it.
+/// - A restore loses only the calls and states that are newer than its backup.
+///
+/// With clocks an hour off, any call may expire or repeat.
 package final class CallLedger {
   package struct Totals {
     package var calls = 0

@@ -1,6 +1,8 @@
 package import Seeded
 
 /// The subset of the options that one seed uses, as in swarm testing: an option that is always on would hide other options' bugs.
+///
+/// Each odd seed uses a random half of the options, and the next seed the other half.
 package final class OptionMix: CustomStringConvertible {
   package var random: SimRandom
   /// The names of the options that a call or a release has got.

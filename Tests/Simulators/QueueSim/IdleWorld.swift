@@ -7,6 +7,13 @@ import Seeded
 /// An episode with long pauses. Two agents serve three skills each, a third calls them, and each agent has one session.
 ///
 /// In a pause the queues must sleep, and the workers' attachments must carry no message. Each event must wake them in time.
+///
+/// One of these events follows a pause, and then each skill must answer a call in its first attempt:
+/// - A delayed job that no caller waits for starts within 1 s of its time.
+/// - An agent freezes. The queues stop counting its workers within 5.5 s, and count them again when it thaws.
+/// - All sessions are reset, or an owner fails over. The workers are back within 1.5 s.
+/// - 300 to 400 kB are echoed at 1 Mbit/s. No lease expires, and the calls of another skill take at most 2 s.
+/// - The wall clock steps by a day. Each skill gets a new key.
 final class IdleWorld {
   private final class Skill {
     let ledger: CallLedger

@@ -4,6 +4,9 @@ import ChannelMessages
 import Seeded
 
 /// Episodes with many equal calls and a healthy relay, so that the number of answers can be held to a bound.
+///
+/// A canary may fail 20 of 200 jobs, and one retry must complete them. At two to ten times its capacity, a skill must answer
+/// 90 % of what it can.
 struct LoadEpisodes {
   private let world: QueueWorld
   private var callers: [CallerProgram] = []

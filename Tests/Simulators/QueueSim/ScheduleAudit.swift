@@ -4,6 +4,8 @@ import ChannelMessages
 
 /// Checks whom a healthy relay gives which call, and when. It sees the entries that the engine writes and the true state of the
 /// workers, but nothing of the engine's scheduler.
+///
+/// No call may wait for a lease's length beside an eligible free worker, and callers must take turns.
 final class ScheduleAudit {
   private final class OpenCall {
     let number: Int

@@ -4,6 +4,9 @@ import TestKit
 
 /// An episode in which a second tenant sends megabytes across slow links. No node is at fault, so no slot may fail over, and the
 /// first tenant's small writes must pass.
+///
+/// No handler may restart. The first tenant's publishes and calls take at most 5 s, and all but 1 % at most 3 s. `posthouse
+/// check` must warn of the link.
 struct BulkTransfer {
   private enum Kind {
     /// A call with a key, whose request is replicated across the regions.

@@ -27,6 +27,9 @@ struct MessageID: Hashable, CustomStringConvertible {
 }
 
 /// Everything that any node has said about one channel. No two statements may contradict each other, or the archive at the end.
+///
+/// No sequence means two messages, and no message has two sequences. The archive has no gap, each publisher's order, and no
+/// refused message. A reader gets everything or a closed stream.
 final class ChannelLedger {
   let name: String
   let slot: UInt16

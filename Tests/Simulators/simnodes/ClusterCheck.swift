@@ -11,6 +11,9 @@ import TestKit
 @testable import Relay
 
 /// Runs `posthouse check` at a node that is up, and compares its verdict with the real state.
+///
+/// The verdict must be `bad` while a decision is open, or a node that is to be forgotten is down. It must warn of a key that
+/// a restore has made valid again, and find no problem after a restore and at the end.
 struct ClusterCheck {
   private unowned let world: World
 

@@ -4,6 +4,10 @@ import TestKit
 import machine
 
 /// An episode in which one region is lost and returns.
+///
+/// The region is cut off, killed, paused or loses power, for up to 34 s. Without further faults, the other regions' channels
+/// and keyed calls answer within 15 s, unless the larger of two regions is lost. Where the nodes run, no local call takes 5
+/// s.
 final class RegionLoss {
   private enum Kind: CaseIterable { case cut, kill, powerOff, pause }
 

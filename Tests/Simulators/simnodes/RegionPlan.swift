@@ -4,6 +4,12 @@ import TestKit
 import machine
 
 /// The layout, the links, the processors and the episode that a seed gives a run with `--regions`.
+///
+/// Most runs have one node in each of three regions. The links are perfect, or carry 2 to 20 Mbit/s with up to 0.5 % loss. A
+/// slow processor is charged fixed times for each turn of a thread, socket call, byte and step of a TLS handshake.
+///
+/// Before and after the episode, every slot into which a name can hash must keep a quorum without any one of three regions,
+/// and without the single node of 3+1. A pool's replicas must be in its region.
 struct RegionPlan {
   enum Episode {
     case loss, bulk, restart, starvation, slowFollower, binding, idleQueue, demand

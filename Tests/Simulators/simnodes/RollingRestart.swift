@@ -4,6 +4,9 @@ import Ring
 import TestKit
 
 /// An episode in which two nodes are stopped gracefully and started again, one after the other. No call may notice.
+///
+/// A node must exit without slots, those of its pool included. No call fails, no handler restarts, and no short call takes 5
+/// s.
 struct RollingRestart {
   /// The longest time of a short call, whichever region serves it.
   private static let callLimit: Interval = .seconds(5)

@@ -8,6 +8,9 @@ import Metadata
 import machine
 
 /// An etcd of one member on its own machine: the calls that nodes make, answered by a `MetadataEngine`.
+///
+/// With regions it is 80 ms away from every node, and always has its quorum. Its traffic crosses no slow link, and neither
+/// does that of publishers, readers and operators. Tests/System/regions/region_outages.py tests real members.
 final class SimulatedEtcd: @unchecked Sendable {
   static let endpoint = Endpoint.tcp(host: "127.0.0.\(etcdMachine)", port: 2_379)
   private let loop: EventLoop

@@ -2,6 +2,8 @@ import Base
 import TestKit
 
 /// Episodes in which an owner comes back without its last writes, and nothing in its directory says so.
+///
+/// A snapshot beside running nodes is at least 4 s old, because only later writes tell the other nodes its age.
 struct Snapshots {
   let episodes: Episodes
   unowned let world: World

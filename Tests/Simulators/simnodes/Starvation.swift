@@ -5,6 +5,8 @@ import machine
 
 /// An episode in which slow nodes get almost no processor time, and may lose their connections. They must then recover on their
 /// slow processors: the retries that have piled up must not keep them overloaded.
+///
+/// The nodes get 0.1 to 0.4 % of a core for up to 25 s, and must serve all channels and calls within 30 s afterwards.
 struct Starvation {
   private static let recoveryLimit: Interval = .seconds(30)
   let plan: RegionPlan

@@ -24,6 +24,19 @@ import machine
 @testable import SlotStore
 
 /// One run: two to nine nodes and an etcd, agents, callers, workers and an operator, a few episodes of faults, and the checks.
+///
+/// Beside the ledgers and the operators' own checks, a run demands the following:
+/// - No revision has two maps. The cluster stabilises by itself, and every follower then has its owner's rows.
+/// - No node raises a base, unless a power cut under `written` or a second fault beside a lost disk leaves the voters
+///   without a proof. A pair's restore counts as such.
+/// - Nobody has to run a command after crashes and power cuts. A late replica with newer messages is set aside.
+/// - A channel answers within 3 s of a single fault, and a planned move stalls no publisher for more than 200 ms. A node
+///   that stops gracefully gives up all its slots, and its channel answers within 300 ms.
+/// - Every node finds exactly the agents that keep a registration alive.
+/// - Stored jobs run on disks below `disk.min_free`. A node that is down holds up no move between two others.
+/// - A node always starts, and never traps.
+///
+/// Runs with clocks an hour off do not check the streams of revoked keys.
 final class World: @unchecked Sendable {
   /// Names hash into the slots below this number.
   static let hashSlotCount: UInt16 = 16

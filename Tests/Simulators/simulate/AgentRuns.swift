@@ -2,6 +2,8 @@ import AgentSim
 import Glibc
 
 /// `simulate agents`: programs on real channel engines and stores around a real node engine, under a seed.
+///
+/// An acknowledged message is read once and in order, or the program gets an error. No member can prevent its removal.
 struct AgentRuns {
   private var seed: UInt64 = 1
   private var seeds: UInt64 = 1_000

@@ -2,6 +2,9 @@ import Registry
 import TestKit
 
 /// `simulate gossip`: every promise of registry and gossip at its full count, or what is asked for.
+///
+/// Relays converge within nine push-pull rounds at 20 % loss. Merging is commutative, associative and idempotent, and
+/// deletions persist.
 struct GossipRuns {
   private static let plants: [(name: String, fault: RegistryFaults)] = [
     ("tombstone-dropped", .tombstoneDropped), ("lww-by-wall-clock", .wallClock),

@@ -2,6 +2,9 @@ import Tasks
 import TestKit
 
 /// `simulate tasks`: daemons that exchange tasks under a seed.
+///
+/// A task completes once, with the same result on both sides, under lost, duplicated and late messages, crashes, exits, new
+/// addresses and raising handlers.
 struct TaskRuns {
   private static let plants: [(name: String, fault: TaskFaults)] = [
     ("rows-forgotten", .rowsForgotten), ("unordered", .unordered),

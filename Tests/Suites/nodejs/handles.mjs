@@ -1,3 +1,4 @@
+// Calls with one idempotency key are one call, and a job goes on without its caller.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { Retry } from "posthouse";

@@ -1,4 +1,5 @@
 // The fallback to the module, and the module's thread. The suite includes this file when it runs on the module.
+// The package recovers from a trap in the module.
 import assert from "node:assert/strict";
 import { cpSync, readdirSync, rmSync } from "node:fs";
 import { NEEDS, open, own, pair, program, reload, replica, served, test, until } from "./kit.mjs";

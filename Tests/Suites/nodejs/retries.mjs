@@ -1,3 +1,4 @@
+// A call is retried by its policy, and becomes a dead letter when its attempts are used up.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";

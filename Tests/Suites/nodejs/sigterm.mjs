@@ -1,3 +1,4 @@
+// A worker drains on SIGTERM.
 import assert from "node:assert/strict";
 import { backend, open, own, replica, runtime, stalled, test } from "./kit.mjs";
 

@@ -1,3 +1,4 @@
+// A worker runs its hooks, reports its health, and drains.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -9,7 +9,9 @@ burst         the memory after a burst of TLS connections
 drain         a full gateway, and then SIGTERM
 refusals      a taken port and bad certificates
 relay_down    the probes while the relay is down
-rolling       a rolling restart behind nginx under load"""
+rolling       a rolling restart behind nginx under load
+
+No call fails in the rolling restart of two gateways."""
 
 # /// rows
 # [gateway-deploy]

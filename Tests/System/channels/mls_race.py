@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Agents commit all at once over three real nodes, round after round: new keys, members that come, go and come back.
 Each epoch has one commit, all agents end in one group, nobody starves and no message is lost; then the same while nodes
-are killed with -9 and come back. 20 agents and 3 rounds (ci), 50 agents and 200 rounds (proof)."""
+are killed with -9 and come back. 20 agents and 3 rounds (ci), 50 agents and 200 rounds (proof).
+
+Faulty members are not covered."""
 
 # /// rows
 # [mls-race]

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Agents and agentanycastd with dead first addresses, silent name servers, a forward proxy, CA stores, and a change of
 the machine's IP address. Needs root: it has network and mount namespaces of its own.
---only PART runs one part. --python PROGRAM runs the agents of the CA checks under another Python, such as conda's."""
+--only PART runs one part. --python PROGRAM runs the agents of the CA checks under another Python, such as conda's.
+
+They are back within a minute of a change of address, and nobody on the network can pose as a node."""
 
 # /// rows
 # [networks]

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """`Agent` behind an nginx that speaks only HTTP/1 to the node, as docs/operating/proxies.md shows it.
 
-The agents have only the proxy's URL, and fall back to WebSocket by themselves."""
+The agents have only the proxy's URL, and fall back to WebSocket by themselves.
+
+Calls, streams and channels pass, and each call runs once through nginx's reloads."""
 
 # /// rows
 # [defaults]

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""A node's WebSocket against the `websockets` library: handshakes, framing, services, tokens, and draining."""
+"""A node's WebSocket against the `websockets` library: handshakes, framing, services, tokens, and draining.
+
+A WebSocket requires a token, and serves nothing for operators."""
 
 # /// rows
 # [websocket-wire]

@@ -4,7 +4,9 @@ SDK. An owner is killed, told to end, paused, cut off, or its disk hangs or is l
 backup). Its channels accept again within seconds, with the next sequence; streams at the other nodes go on; nothing
 answered is lost, doubled or out of order; the node gets its slots back without a command. Cut off from one node only,
 it keeps them and is reached through the third.
-Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,..."""
+Needs root.  --rounds N of each fault: 1 (ci), 100 (proof).  --faults NAME,...
+
+Only --counts proof checks the time: 3 s, or 14 s for a hung disk. A failover misses the 3 s on saturated cores."""
 
 # /// rows
 # [failover]

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """How long a planned move keeps a publisher waiting. Three real nodes under ten publishers: a node is drained, joins
 again, and gets its slots back after a failover. No channel pauses longer than 200 ms, and nothing is lost.
---rounds N of the three: 1 (ci), 10 (proof)."""
+--rounds N of the three: 1 (ci), 10 (proof).
+
+A drain keeps within the limit. A join or a return can take longer, and then fails this test."""
 
 # /// rows
 # [move-stall]

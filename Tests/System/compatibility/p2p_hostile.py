@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """A hostile libp2p peer at one of ours: garbage, half handshakes that stall, 10,000 streams that it fills and never
 reads, calls for another's id. Meanwhile another peer's pings take at most twice as long, and memory grows by at most
-64 MiB."""
+64 MiB.
+
+The pings are compared at p99, with a busy process in the hostile peer's place."""
 
 # /// rows
 # [p2p-hostile]

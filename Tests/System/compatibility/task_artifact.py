@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""An artifact of 1 GiB (128 MiB in `make test-all`) streams from agent to agent, and both daemons stay small."""
+"""An artifact of 1 GiB (128 MiB in `make test-all`) streams from agent to agent, and both daemons stay small.
+
+Each daemon may grow by 64 MiB."""
 
 # /// rows
 # [task-artifact]

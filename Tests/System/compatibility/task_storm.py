@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """100,000 tasks (2,000 in `make test`) between two agents that reach each other through relays alone, while daemons and
 relays are killed and started again, and connections are cut: every task ends once, with its own result; none is lost or
-doubled."""
+doubled.
+
+Tasks that are sent over a channel are not covered."""
 
 # /// rows
 # [task-storm]

@@ -1,7 +1,11 @@
 """The cases of lying_relay.py about calls. A mock relay tells each lie to agents with credentials, which refuse it.
 
 Each lie has a control. Most run a second time against agents with API keys, which believe them. Where those are
-protected too, the case itself shows that the same message works when only the protecting fact is absent."""
+protected too, the case itself shows that the same message works when only the protecting fact is absent.
+
+The agents accept no forged skill key, secret, caller, tenant or handler's error, on first use too, and no request
+that is forged with a leaked queue key. They use no expired key, and run no call past its replay limit. A process
+refuses a retired key or a replay once it has seen the newer key or the call's end."""
 
 import concurrent.futures
 import functools

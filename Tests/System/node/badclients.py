@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Clients that mean harm, or that are broken, while good traffic goes on: 10,000 idle connections (2,000 in
 ci), slowloris, a 10 MB header, a message that declares 1 GB, rapid reset, garbage. The node must stay up,
-answer clearly, keep its memory bounded, and good traffic must not feel it."""
+answer clearly, keep its memory bounded, and good traffic must not feel it.
+
+Clients that exhaust the disk space are not covered."""
 
 # /// rows
 # [badclients]

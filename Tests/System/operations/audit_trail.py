@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The audit log's values, actors, rotation and `audit verify`; and each way to erase a call."""
+"""The audit log's values, actors, rotation and `audit verify`; and each way to erase a call.
+
+An altered audit log shows against a recorded head."""
 
 # /// rows
 # [audit-trail]

@@ -8,7 +8,9 @@ swift    a package beside ones with well-known target names depends on this repo
 git      pip install git+URL: what it says without Swift; with --counts proof it builds
 debian   the wheel in a Debian 12 that has Python and nothing of Swift (--counts proof; root, debootstrap)
 debian13 the same in a Debian 13
-conda    the wheel under conda-forge's Python (--counts proof; micromamba)"""
+conda    the wheel under conda-forge's Python (--counts proof; micromamba)
+
+The wheel has at most 16 MB, passes auditwheel and requires no Swift."""
 
 # /// rows
 # [outside]

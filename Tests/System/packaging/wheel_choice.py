@@ -1,5 +1,8 @@
 #!/usr/bin/env python3
-"""The two wheels of `make release`: what is in them, and what pip and uv choose for each platform."""
+"""The two wheels of `make release`: what is in them, and what pip and uv choose for each platform.
+
+pip chooses the native wheel where it fits, and the portable one for macOS, Windows and Alpine. uv locks wasmtime for
+macOS and Windows."""
 
 # /// rows
 # [wheel-choice]

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """The region with etcd's leader is cut off, and the two others elect a leader in time for the default lease.
-Needs root.  --faults: `busy` stalls their loop 0 meanwhile; `healed` first cuts one of them off for 30 s"""
+Needs root.  --faults: `busy` stalls their loop 0 meanwhile; `healed` first cuts one of them off for 30 s
+
+The election may take 13 s."""
 
 # /// rows
 # [region-election]

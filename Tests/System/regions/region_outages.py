@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """Nine nodes in three regions, of which one at a time is cut off or killed for 40 s. The other regions work again
-within 15 s, calls inside a cut region go on, and nothing is lost. Needs root.  --faults cut:eu,kill:us,..."""
+within 15 s, calls inside a cut region go on, and nothing is lost. Needs root.  --faults cut:eu,kill:us,...
+
+The recovery can take longer if etcd does not answer: up to 24 s was measured."""
 
 # /// rows
 # [region-outages]

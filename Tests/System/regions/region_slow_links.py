@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """A large job crosses slow links that lose packets, with TLS and credentials. No node fails over, and another tenant's
 jobs go on. With --timed 1, 99 % of those must finish within 3 s. --keyed 0 makes the large job a plain call.
-harness/region_transfer.py describes the --cases. Needs root."""
+harness/region_transfer.py describes the --cases. Needs root.
+
+The links carry 20 Mbit/s and lose 0.5 % of their packets. Only `make proof` sends 32 MiB."""
 
 # /// rows
 # [defaults]

@@ -1,4 +1,13 @@
-"""Runs a release as in production, with faults, and checks the history. See docs/contributing/soak.md. Needs root."""
+"""Runs a release as in production, with faults, and checks the history. Needs root.
+
+`make soak` makes a release and runs it for an hour; `make soak RELEASE=build/release MINUTES=5` runs one round. The
+soak requires PyPI for the wheels' dependencies, and uses about half a core. Run it on an otherwise idle machine,
+because starved workers lose their leases. Ctrl-C stops all processes and deletes their data. The history and the
+logs stay in build/soak.
+
+To follow a failed operation, search history.jsonl for its name, such as "buyer.job.42". Its `start` entries have the
+call's id for the logs. plan.py has the work, scenario.py the faults, and promises.py, evidence.py and trends.py the
+checks. The soak has no MCP or A2A clients, and kills no node."""
 
 # /// rows
 # [soak]
@@ -46,7 +55,9 @@ def assignment(text: str) -> str:
 
 
 def options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="Tests/System/soak", description=__doc__)
+    parser = argparse.ArgumentParser(
+        prog="Tests/System/soak", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
+    )
     folder: dict[str, Any] = {"type": lambda text: pathlib.Path(text).resolve(), "metavar": "FOLDER"}
     parser.add_argument("--release", **folder, help="the files of `make release`; by default they are made from --bin")
     parser.add_argument("--minutes", type=int, help=f"a multiple of {ROUND_MINUTES}; by default --counts decides")

@@ -1,4 +1,7 @@
-"""The two clusters, their tenants and their agents, set up in the current directory by the manual's commands."""
+"""The two clusters, their tenants and their agents, set up in the current directory by the manual's commands.
+
+One cluster has a node in each of three regions, and its peer has one node. The links have round trips of 80 to 200
+ms, and lose 1 % of their packets. All connections use TLS, and both tenants have a policy."""
 
 import json
 import os

@@ -1,4 +1,22 @@
-"""Trends in the memory, descriptors and threads of the processes that run throughout a soak."""
+r"""Trends in the memory, descriptors and threads of the processes that run throughout a soak.
+
+A restart would hide a leak, so only each process's longest life counts. An hour finds a steady leak of about 13 MiB or
+13 descriptors an hour.
+
+Anonymous memory includes the pages that glibc keeps for reuse, so a node can fail this check without a leak. To find a
+leak, profile the allocations that are in use, with Debian's libjemalloc2 and libjemalloc-dev:
+
+    mkdir /tmp/heaps
+    .venv/bin/python Tests/System/soak --release build/release --minutes 60 --node-env LD_PRELOAD=libjemalloc.so.2 \
+      --node-env MALLOC_CONF=prof:true,lg_prof_sample:13,lg_prof_interval:28,prof_prefix:/tmp/heaps/node
+
+Each node writes a profile about twice a minute, whose name has the `pid` of the history's `sample` entries. The
+release's programs are stripped, so replace their path with that of the same build before you compare two profiles:
+
+    program=$(realpath .build/release/posthoused)
+    sed -i "s| /.*/posthoused\$| $program|" /tmp/heaps/*.heap
+    jeprof --text --cum --base=/tmp/heaps/EARLY.heap "$program" /tmp/heaps/LATE.heap | swift demangle --simplified
+"""
 
 import itertools
 import statistics

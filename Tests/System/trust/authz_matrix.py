@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """Who may do what: every HTTP endpoint and every message type, by a key or stream of the channel's own tenant,
 of one that was granted it, of one whose grant was taken back, of a stranger, and by credentials that are
-revoked, suspended, of a too small scope, or none at all."""
+revoked, suspended, of a too small scope, or none at all.
+
+Each admits only its permitted callers, and another tenant requires a grant. Rights within a tenant and a deleted
+tenant's messages are not covered."""
 
 # /// rows
 # [authz]

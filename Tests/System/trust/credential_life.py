@@ -2,7 +2,9 @@
 """The life of credentials on one node: a served skill moves to them, rotation, other tenants here and at a peer,
 withdrawal, expiry, an issuer's token, and a dead letter.
 
-With --version 0.2.0, the agents that have plain API keys in the move are of that release."""
+With --version 0.2.0, the agents that have plain API keys in the move are of that release.
+
+The moved skill keeps its stored calls, pins and idempotency keys, and one fingerprint makes another tenant trusted."""
 
 # /// rows
 # [credential-life]

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""Tokens of an OIDC issuer: algorithms, refusals, rules, key rotation, an issuer that is down, expiry and renewal."""
+"""Tokens of an OIDC issuer: algorithms, refusals, rules, key rotation, an issuer that is down, expiry and renewal.
+
+An issuer is limited to the tenant's rules, and a wrong token is refused by name."""
 
 # /// rows
 # [issuers]

@@ -4,7 +4,9 @@ named error or event, and the liar reads nothing. In an ordinary channel it show
 
 --part calls     the lies about calls instead, which are in harness/lying_calls.py and harness/lying_questions.py;
                  with --backend wasm, on the module
---part policies  the lies about policies, which are in harness/lying_policies.py; likewise"""
+--part policies  the lies about policies, which are in harness/lying_policies.py; likewise
+
+No invitation's secret passes the proxy, and a stolen API key joins no verified channel."""
 
 # /// rows
 # [defaults]
@@ -175,6 +177,7 @@ def no_lie(stage: Stage) -> None:
 
 
 def swapped_package(stage: Stage) -> None:
+    """The relay replaces the joiner's key package."""
     impostor = stage.impostor(stage.name)
     package = impostor.generate_key_package()
     stage.change_package(lambda _: package)
@@ -248,6 +251,7 @@ def false_group(stage: Stage, founder: str, credential: str | None = None) -> tu
 
 
 def swapped_welcome(stage: Stage) -> None:
+    """The relay welcomes the joiner into a false group."""
     impostor, _ = false_group(stage, "alice")
     code = stage.join()
     if stage.is_required:
@@ -424,6 +428,7 @@ def certified_welcome(stage: CertifiedStage) -> None:
 
 
 def false_root_welcome(stage: CertifiedStage) -> None:
+    """The relay answers with the group of a key that it has certified under its own root."""
     false_group(stage, "alice", new_root(stage.case).create("alice", "--no-key"))
     code = stage.join()
     if stage.is_required:

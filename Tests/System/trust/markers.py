@@ -2,7 +2,9 @@
 """Plants known plaintext and known secrets, makes a node meet all of them on good and on bad paths, then
 searches everything the node leaves: logs, audit log, metrics, answers, data files, a backup, a core dump.
 The signing-key file and digests are the exceptions; plaintext has none, nor have a tenant's root and the secrets
-of its credentials, which are also sought in the traffic of their agents."""
+of its credentials, which are also sought in the traffic of their agents.
+
+So neither a network observer nor the relay can read messages, calls, or the secrets of invitations and credentials."""
 
 # /// rows
 # [markers]

@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
 """Three clusters with CAs of their own, in network namespaces behind delays. Globex and Initech are peers of Acme, and
 not of each other. The manual's commands lead to a call; agents of all three talk in one verified channel through a
-failover and partitions; revocations reach every node. Needs root."""
+failover and partitions; revocations reach every node. Needs root.
+
+A revocation closes streams on all nodes within 5 s, and a peer speaks only for its own agents."""
 
 # /// rows
 # [peer-clusters]

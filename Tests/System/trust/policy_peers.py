@@ -2,7 +2,9 @@
 """Policies and bans between two peer clusters over TLS: one command on each side admits a partner, one revokes an
 agent while nine others work on, and operators' commands cancel or hold stored jobs.
 
-`--away FOLDER --only bans` gives the guests' cluster the programs of another version."""
+`--away FOLDER --only bans` gives the guests' cluster the programs of another version.
+
+A revoked agent neither calls nor serves at the peer."""
 
 # /// rows
 # [policy-peers]

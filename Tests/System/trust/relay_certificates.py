@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The relay checks and lists certificates, also across nodes.  --only CASES"""
+"""The relay checks and lists certificates, also across nodes.  --only CASES
+
+An API key expires with its credential."""
 
 # /// rows
 # [relay-certificates]

@@ -1,5 +1,9 @@
 #!/usr/bin/env python3
-"""Members of a channel have tenants, roles and keys; guests get in and out; used keys leave an agent's directory."""
+"""Members of a channel have tenants, roles and keys; guests get in and out; used keys leave an agent's directory.
+
+Roles bind even a modified library, and a guest cannot take another member's name. Only a verified admin verifies
+keys. An invitation is limited to its role, uses and expiry. A removed member loses its keys and its grant. A stolen
+directory reveals no old messages. `protection()` names the members on older SDKs."""
 
 # /// rows
 # [trust]

@@ -8,6 +8,10 @@ import Seeded
 /// A backlog that has more jobs than a turn may handle. It meets one `Fate`, and the rest of it is worked off and expires.
 ///
 /// `SimOwner` bounds the work of each turn, and `OrderAudit` checks each start. The clients use no SDK, so a job is cheap.
+///
+/// Exactly the remaining jobs must succeed, each with its own request. The number of calls in memory must follow from the
+/// lines and not from the backlog, and memory and log must be free at the end. A queue without memory must refuse a new job
+/// with `overloaded`. The owner may crash in each phase, except while it corrects the deadlines or has to refuse a job.
 package final class BacklogWorld {
   private enum Fate: CaseIterable {
     case purge, retry, expiry, delay, clockStep, purgeOfFailures

@@ -2,6 +2,9 @@ import Base
 import ChannelMessages
 
 /// Checks the order in which one owner starts the jobs of a `BacklogWorld`.
+///
+/// A group's jobs start in order, and no job before its delay has passed. The caller without groups and delays gets its
+/// turns, and its jobs start by age.
 final class OrderAudit {
   /// The starts that the two other callers may have in a row: another tenant has every second one.
   private static let longestRound = 3

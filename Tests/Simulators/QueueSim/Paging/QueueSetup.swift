@@ -2,6 +2,10 @@ import Queue
 import Seeded
 
 /// The settings of the engines of one seed, and the situations that those engines have reached.
+///
+/// `checkTurn` bounds the steps and effects of each call of the engine. A step is what the engine counts in
+/// `QueueEngine.steps`, so the bound misses a loop that counts nothing and has no effects. It does not apply to the answers
+/// that a commit releases, or while all hashes collide.
 final class QueueSetup {
   let fault: QueueFault?
   var sizes = PagingSizes()

@@ -5,6 +5,8 @@ import Codec
 @testable import Queue
 
 /// The durable state of an engine, in a form that does not show which calls are paged.
+///
+/// After each load, it must equal the state after a full replay of the log.
 struct StoredState {
   private var calls: [[UInt8]: QueueStoredCall] = [:]
   private var sums = QueueCheckpoint()

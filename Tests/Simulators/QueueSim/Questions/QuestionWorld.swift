@@ -6,6 +6,9 @@ import Seeded
 /// Jobs that stream, save and ask, while their queue pages, compacts and fails over, and an operator retries the failed ones.
 ///
 /// `StagedWorker` checks each state and answer, `AnsweringCaller` each result, and `SimOwner` each load against a full replay.
+///
+/// Each lease must get one whole state, no older than the last confirmed one. Each question must accept one answer, which
+/// the handler gets. A reader that comes and goes must never get a spliced result.
 package final class QuestionWorld {
   private static let step: Interval = .milliseconds(10)
   private static let jobCount: UInt64 = 24

@@ -3,6 +3,9 @@ import ChannelMessages
 import Rights
 
 /// Holds each entry of a `RightsWorld` to the rules that the queue knows.
+///
+/// No call starts or is stored once the queue knows its refusal, exactly the refused jobs lose their requests, and each rate
+/// holds. In the end all other jobs must run.
 final class RightsAudit {
   private(set) var violation: String?
   private(set) var rows: [[UInt8]: QueueCall] = [:]

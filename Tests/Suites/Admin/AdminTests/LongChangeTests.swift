@@ -19,6 +19,8 @@ private func node(ending end: Result<UInt64, Fault>) -> Shell {
   }
 }
 
+/// With other tests, this suite proves the following. The limit of skills holds across nodes; a long purge outlasts Ctrl-C
+/// and explains a failover.
 @Suite("Long changes of a queue") struct LongChangeTests {
   @Test("The command shows progress, and adds up the queues") func progress() {
     let shell = node(ending: .success(40))

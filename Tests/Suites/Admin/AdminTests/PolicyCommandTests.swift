@@ -7,6 +7,8 @@ import TrustMessages
 
 @testable import Control
 
+/// With other tests, this suite proves the following. A relay's lies about policies have the outcomes that the manual's page
+/// on threats states.
 @Suite("The commands for a policy")
 struct PolicyCommandTests {
   let desk = try! CredentialDesk()

@@ -7,6 +7,8 @@ import Testing
 @testable import CallClient
 @testable import CallCrypto
 
+/// With other tests, this suite proves the following. A job's tokens are few log entries, and the upload of a request beyond
+/// `max_input` stops.
 @Suite("Bundles of a streamed result", .timeLimit(.minutes(1)))
 struct BundleTests {
   private let start = Instant.zero + .seconds(1)

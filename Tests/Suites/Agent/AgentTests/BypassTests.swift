@@ -5,6 +5,8 @@ import Testing
 
 @testable import RelayAccess
 
+/// With other tests, this suite proves the following. Agents bypass a region without a quorum, keep its lanes, and return to
+/// their nearest node.
 @Suite("The bypass of a node without a quorum")
 struct BypassTests {
   private let host = ScriptedHost(nodes: 4)

@@ -7,6 +7,8 @@ import Testing
 @testable import AgentKit
 @testable import CallCrypto
 
+/// With other tests, this suite proves the following. The relay cannot alter payloads, replace a pin or pose as a verified
+/// caller. A credential is limited to its name and skills.
 @Suite("Trust between callers and workers")
 struct CallTrustTests {
   let acme = try! TenantRoot(tenant: "acme")

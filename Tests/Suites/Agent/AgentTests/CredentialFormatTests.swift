@@ -7,6 +7,7 @@ import Testing
 
 @testable import Credentials
 
+/// With other tests, this suite proves the following. A credential is limited to its name and skills.
 @Suite("Roots and credentials")
 struct CredentialFormatTests {
   /// The root whose seed is the bytes 0 to 31.

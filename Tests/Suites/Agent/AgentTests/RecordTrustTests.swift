@@ -42,6 +42,8 @@ extension CallParty {
   }
 }
 
+/// With other tests, this suite proves the following. The relay cannot alter a verified record. An API key alone cannot sign
+/// a record.
 @Suite("Trust in the records of skills")
 struct RecordTrustTests {
   let acme = try! TenantRoot(tenant: "acme")

@@ -109,6 +109,8 @@ private struct Network {
   }
 }
 
+/// With other tests, this suite proves the following. Agents bypass a region without a quorum, keep its lanes, and return to
+/// their nearest node.
 @Suite("The choice of the nearest relay", .timeLimit(.minutes(1)))
 struct RelayChoiceTests {
   let named = RelayRoute(relay: "named", isNamed: true)

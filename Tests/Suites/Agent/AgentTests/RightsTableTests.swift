@@ -6,6 +6,8 @@ import Testing
 @testable import AgentKit
 @testable import CallCrypto
 
+/// With other tests, this suite proves the following. A relay's lies about policies have the outcomes that the manual's page
+/// on threats states.
 @Suite("Policies, and the rule for a call")
 struct RightsTableTests {
   let acme = try! TenantRoot(tenant: "acme")

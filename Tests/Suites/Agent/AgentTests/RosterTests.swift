@@ -10,6 +10,9 @@ import Testing
 @testable import AgentSim
 
 /// Alice has created the channel; Bob is of her tenant, Gina is a guest.
+///
+/// With other tests, this suite proves the following. Roles bind even a modified library. A member cannot prevent its
+/// removal. Only a verified admin verifies keys. An invitation is limited to its role, uses and expiry.
 @Suite("Members, roles and invitations", .timeLimit(.minutes(10)))
 final class RosterTests {
   private let world = AgentWorld(seed: 1)

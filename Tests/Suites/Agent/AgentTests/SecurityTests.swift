@@ -15,6 +15,8 @@ import Testing
 @testable import ChannelClient
 
 /// What outsiders, former members and a hostile relay try.
+///
+/// With other tests, this suite proves the following. A removed member loses its keys and its grant.
 @Suite("Agents among others", .timeLimit(.minutes(10)), .serialized)
 struct SecurityTests {
   private static let channel = "acme/team/room"

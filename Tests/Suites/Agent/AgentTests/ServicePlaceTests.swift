@@ -9,6 +9,8 @@ import Testing
 @testable import AgentKit
 @testable import RelayAccess
 
+/// With other tests, this suite proves the following. Agents and the sidecar try every address of a name, use proxies and
+/// the system's CAs, and are back within a minute of a change of IP address.
 @Suite("The way to a service", .timeLimit(.minutes(2)))
 struct ServicePlaceTests {
   @Test(

@@ -9,6 +9,8 @@ import Testing
 @testable import AgentKit
 @testable import CallCrypto
 
+/// With other tests, this suite proves the following. The relay cannot alter payloads, replace a pin or pose as a verified
+/// caller.
 @Suite("Calls of skills", .timeLimit(.minutes(10)))
 struct SkillCallTests {
   @Test("A worker answers, streams, retries and fails; a large request arrives whole")

@@ -8,6 +8,8 @@ import WebSocketWire
 
 @testable import RelayAccess
 
+/// With other tests, this suite proves the following. The WebAssembly module treats CA files, forward proxies and wrong
+/// ports as the native library does.
 @Suite("The network over a host's byte sockets", .timeLimit(.minutes(5)))
 struct SocketNetworkTests {
   private let large = Bytes([UInt8](repeating: 0, count: 2 << 20))

@@ -14,6 +14,7 @@ private struct Order: Codable, Equatable {
   var id: UUID?
 }
 
+/// With other tests, this suite proves the following. A value arrives equal, or is refused with its field's name.
 @Suite("Typed skills", .timeLimit(.minutes(10)))
 struct TypedSkillTests {
   @Test(

@@ -2,6 +2,7 @@ import Foundation
 import MLSVectors
 import Testing
 
+/// Our MLS passes the working group's test vectors.
 @Suite("RFC 9420 test vectors", .timeLimit(.minutes(10)), .needsVectors)
 struct VectorTests {
   private func expectAgreement(_ cases: [[String: Any]], in file: String) throws {

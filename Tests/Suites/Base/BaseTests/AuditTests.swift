@@ -60,6 +60,7 @@ private func limitFiles(to bytes: rlim_t) {
   setrlimit(__rlimit_resource_t(RLIMIT_FSIZE.rawValue), &limit)
 }
 
+/// With other tests, this suite proves the following. An altered audit log shows against a recorded head.
 @Suite(.timeLimit(.minutes(10))) struct AuditTests {
   private let folder = LogFolder()
 

@@ -7,6 +7,8 @@ import Testing
 @testable import Store
 
 /// Damage beside deleted ranges: RocksDB's iterators forget it there.
+///
+/// Under an open store, every row is readable or its corrupt file is reported.
 @Suite("Reads that fail beside deleted ranges", .timeLimit(.minutes(10)))
 struct LostReadsTests {
   @Test("Every read of a block comes by us") func standsIn() {

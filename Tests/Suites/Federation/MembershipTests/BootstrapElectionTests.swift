@@ -74,6 +74,8 @@ private func ballot(_ node: UInt64, run: UInt64 = 1, expected: Int = 3, vote: UI
   .init(node: NodeID(node), run: run, expected: expected, vote: NodeID(vote))
 }
 
+/// With other tests, this suite proves the following. Identical pods form exactly one cluster, also on empty volumes and at
+/// new addresses.
 @Suite struct BootstrapElectionTests {
   @Test(
     "There are never two clusters, and one once the faults end",

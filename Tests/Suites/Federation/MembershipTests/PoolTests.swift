@@ -3,6 +3,7 @@ import Testing
 
 @testable import Membership
 
+/// Membership detects dead nodes, refutes false suspicion and heals partitions.
 @Suite("A pool of members", .timeLimit(.minutes(20)))
 struct PoolTests {
   @Test("All find each other by two seeds", arguments: [3, 10, 50])

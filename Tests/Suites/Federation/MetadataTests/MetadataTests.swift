@@ -5,6 +5,7 @@ import Testing
 
 private func bytes(_ text: String) -> [UInt8] { Array(text.utf8) }
 
+/// The metadata store matches its model through crashes and failed writes.
 @Suite("The metadata store's semantics are etcd's", .timeLimit(.minutes(10)))
 struct MetadataTests {
   @Test("Revisions, versions and times of making count as etcd counts them")

@@ -10,6 +10,7 @@ private let seeds =
   ProcessInfo.processInfo.environment["POSTHOUSE_TEST_HISTORIES"].flatMap { UInt64($0) }
   .map { $0 * 2 } ?? 100
 
+/// A failover loses no acknowledged message in any order of maps and votes; ten planted bugs are found.
 @Suite("Failovers", .timeLimit(.minutes(30))) struct FailoverTests {
   private let a = NodeID(1)
   private let b = NodeID(2)

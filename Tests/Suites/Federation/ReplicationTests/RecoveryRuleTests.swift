@@ -5,6 +5,16 @@ import Testing
 private let scope: RecoverySearch.Scope =
   ProcessInfo.processInfo.environment["POSTHOUSE_TEST_HISTORIES"] == nil ? .routine : .full
 
+/// Two rounds of faults on three replicas hide no loss, give no sequence twice and raise no false alarm. Twelve planted
+/// rules must each cause their violation.
+///
+/// The search drives the real engines from a small model of their hosts, under `written` and under `synced`. In each round,
+/// each node is intact, crashes, loses power, is rolled back, is empty or is down. The full scope adds restores, every
+/// quorum for the writes, and a second round after each step of the first recovery.
+///
+/// The model has no hand-overs, no late maps, no loss of the metadata, and no snapshot that looks intact. The oracle accepts
+/// two limits: an unacknowledged message may appear in the place of one whose loss is reported, and followers prove nothing
+/// before their first in-sync mark.
 @Suite("The rule of recovery", .timeLimit(.minutes(60))) struct RecoveryRuleTests {
   @Test("Two rounds of faults hide no loss, and raise no false alarm", arguments: [false, true])
   func everyHistory(isSynced: Bool) {

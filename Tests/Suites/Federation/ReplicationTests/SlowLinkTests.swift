@@ -131,6 +131,8 @@ private final class SlowWorld {
   }
 }
 
+/// With other tests, this suite proves the following. Small calls pass large messages and results on their way to slow
+/// followers, also in the same queue.
 @Suite("Replication over slow links", .timeLimit(.minutes(5))) struct SlowLinkTests {
   private let quick = Interval.milliseconds(500)
 

@@ -9,6 +9,8 @@ import Testing
 private let histories =
   ProcessInfo.processInfo.environment["POSTHOUSE_TEST_HISTORIES"].flatMap { Int($0) } ?? 12
 
+/// With other tests, this suite proves the following. The ring stays balanced and moves as few slots as possible; a moving
+/// slot has exactly one owner.
 @Suite("Random histories of the ring", .timeLimit(.minutes(60)))
 struct HistoryTests {
   @Test("Joins, leaves and weights keep the ring even and whole, and move as little as can be")

@@ -3,6 +3,8 @@ import Testing
 
 @testable import Ring
 
+/// With other tests, this suite proves the following. In a region of one or two nodes, a restart, a full disk and a
+/// retirement fail no call, and dead letters can still be retried.
 @Suite("A node lends the slots of a small pool", .timeLimit(.minutes(10)))
 struct LoanTests {
   private func lend(of owner: UInt64, to borrower: UInt64, _ ledger: inout RingLedger) {

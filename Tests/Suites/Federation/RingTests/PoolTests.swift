@@ -34,6 +34,7 @@ extension RingLedger {
   }
 }
 
+/// With other tests, this suite proves the following. No name depends on a region's pool, also after an upgrade from 0.3.0.
 @Suite("Each region has a pool of slots for its lanes", .timeLimit(.minutes(10)))
 struct PoolTests {
   @Test("One region has no pool; the join of a second creates both", arguments: [4, 6])

@@ -3,6 +3,7 @@ import Testing
 
 @testable import Ring
 
+/// With other tests, this suite proves the following. No name depends on a region's pool, also after an upgrade from 0.3.0.
 @Suite("The pools of version 0.3.0 serve until every node is upgraded, and are then retired")
 struct SharedPoolTests {
   private var ledger: RingLedger

@@ -1,6 +1,7 @@
 import Budget
 import Testing
 
+/// With other tests, this suite proves the following. One tenant's payloads cannot take a node past its memory limit.
 @Suite("Tenants' shares of the payloads in flight")
 struct PayloadBudgetTests {
   /// A lone tenant's allowance is 10 MiB, and the budget 50 MiB.

@@ -3,6 +3,7 @@ import Engine
 import LinkMail
 import Testing
 
+/// With other tests, this suite proves the following. Tenants share a slow link between nodes, and `check` names the link.
 @Suite("Mail on a slow link") struct MailTurnsTests {
   private final class Way {
     var turns = MailTurns()

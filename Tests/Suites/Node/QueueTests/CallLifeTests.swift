@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. A call has one result and a lease one holder, while owners fail over
+/// and workers freeze, hang and crash; no call waits beside a free worker.
 @Suite("A call in a queue", .timeLimit(.minutes(1)))
 struct CallLifeTests {
   @Test("has a higher attempt after each start; a deployment and a pause use none up")

@@ -6,6 +6,8 @@ import Codec
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. A failing worker gets little work, and its owner can run failed jobs
+/// again.
 struct FailedJobTests {
   private var load = LoadRig()
   private let failed = JobSelection([.errored, .refused, .expired, .aborted, .dead])

@@ -4,6 +4,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. A stream reports a retry that differs from the parts already read, and
+/// a slow reader holds up only its own handler.
 @Suite("The entries and the pace of a call", .timeLimit(.minutes(1)))
 struct FlowTests {
   private let start = Instant.zero + .seconds(1)

@@ -2,6 +2,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. A full disk refuses only new calls, and the space of finished calls
+/// comes back.
 @Suite("A queue on a full disk") struct FullDiskTests {
   @Test("New calls are refused, and stored ones are run", arguments: [DiskSpace.short, .critical])
   func backlog(space: DiskSpace) {

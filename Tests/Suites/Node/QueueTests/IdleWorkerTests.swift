@@ -4,6 +4,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. An agent with 5,000 idle skills has no more traffic than an agent with
+/// one.
 @Suite("An idle worker", .timeLimit(.minutes(1)))
 struct IdleWorkerTests {
   @Test("renews once, and stays healthy", arguments: [1_000, 10_000, 600_000] as [UInt64])

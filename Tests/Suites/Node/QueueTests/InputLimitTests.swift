@@ -27,6 +27,8 @@ extension Rig {
   }
 }
 
+/// With other tests, this suite proves the following. A job's tokens are few log entries, and the upload of a request beyond
+/// `max_input` stops.
 @Suite("A request beyond max_input") struct InputLimitTests {
   private static let cases: [([UInt32], UInt32)] = [
     ([1_000], 0), ([200_000], 2), ([500_000], 5), ([0], 5),

@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. In a region of one or two nodes, a restart, a full disk and a
+/// retirement fail no call, and dead letters can still be retried.
 @Suite("A lane that takes no new calls") struct LaneIntakeTests {
   var rig = Rig.lane()
 

@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. Calls without a key stay in their region, and spill over when its
+/// workers are full or gone.
 @Suite("A lane") struct LaneTests {
   @Test("answers only once its main queue has, and reports nothing")
   func firstAnswer() {
@@ -214,6 +216,8 @@ import Testing
   }
 }
 
+/// With other tests, this suite proves the following. When a lane's node freezes or dies, a call has one result and its
+/// attempts do not overlap.
 @Suite("A lane's fence") struct LaneFenceRuleTests {
   @Test("must cover the worker's lease")
   func longerLease() {

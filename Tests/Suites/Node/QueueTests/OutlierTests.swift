@@ -4,6 +4,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. A failing worker gets little work, and its owner can run failed jobs
+/// again.
 struct OutlierTests {
   private var load = LoadRig()
 

@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. An overloaded skill answers 90 % of what it can, and its limits hold
+/// over all workers and regions.
 struct OverloadTests {
   private var load = LoadRig()
 

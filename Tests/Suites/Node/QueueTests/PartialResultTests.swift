@@ -4,6 +4,8 @@ import Codec
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. A job's status, stream and result agree with each other and with what
+/// its reader has seen.
 @Suite("A job that has streamed two parts", .timeLimit(.minutes(1)))
 struct PartialResultTests {
   enum Stop: CaseIterable {

@@ -4,6 +4,8 @@ import Queue
 import QueueSim
 import Testing
 
+/// With other tests, this suite proves the following. A call has one result and a lease one holder, while owners fail over
+/// and workers freeze, hang and crash; no call waits beside a free worker. A caller cannot read or answer others' calls.
 @Suite("A skill's queue", .timeLimit(.minutes(10)))
 struct QueueEngineTests {
   @Test(

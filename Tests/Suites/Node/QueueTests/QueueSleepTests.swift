@@ -6,6 +6,9 @@ import Testing
 
 @Suite("A sleeping queue", .timeLimit(.minutes(1)))
 /// Runs a real worker against a real queue. A sleeping queue gets its ticks anyway, and they must have no effect.
+///
+/// With other tests, this suite proves the following. An agent with 5,000 idle skills has no more traffic than an agent with
+/// one.
 struct QueueSleepTests {
   private func submitJob(_ number: UInt8, after delay: UInt64, to rig: IdleRig) {
     rig.input {

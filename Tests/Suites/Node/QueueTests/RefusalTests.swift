@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. No call starts against its worker's options, also beside agents and
+/// nodes of 0.3.0; a refused call goes to another release.
 struct RefusalTests {
   private var load = LoadRig()
   private let refuse: @Sendable (Int) -> LoadRig.Answer = { _ in

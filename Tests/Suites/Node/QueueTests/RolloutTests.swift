@@ -2,6 +2,9 @@ import Queue
 import QueueSim
 import Testing
 
+/// With other tests, this suite proves the following. A call has one result and a lease one holder, while owners fail over
+/// and workers freeze, hang and crash; no call waits beside a free worker. No call starts against its worker's options, also
+/// beside agents and nodes of 0.3.0; a refused call goes to another release.
 @Suite("Two releases in a rollout", .timeLimit(.minutes(10))) struct RolloutTests {
   @Test("Every history of four events keeps the rule for starting a call", arguments: Rollout.all)
   func everyHistory(of rollout: Rollout) {

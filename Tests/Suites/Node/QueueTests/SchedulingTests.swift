@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. Tenants take turns, affinity keys keep their worker, and groups keep
+/// their order, also through a failover.
 @Suite("A queue's scheduler", .timeLimit(.minutes(1)))
 struct SchedulingTests {
   private func grouped(_ request: inout QueueRequest) {

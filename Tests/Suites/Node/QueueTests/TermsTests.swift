@@ -5,6 +5,8 @@ import Queue
 import QueueSim
 import Testing
 
+/// With other tests, this suite proves the following. A skill's rights and record follow a deployment, a failover and a
+/// rollback.
 @Suite("Replicas whose terms differ") struct TermsTests {
   private var rig = Rig(releases: [1, 2])
 

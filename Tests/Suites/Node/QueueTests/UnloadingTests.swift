@@ -3,6 +3,8 @@ import ChannelMessages
 import Queue
 import Testing
 
+/// With other tests, this suite proves the following. An unloaded skill is found and called, keeps its jobs, and expires in
+/// spite of restarts.
 @Suite("An unloaded queue") struct UnloadingTests {
   private var rig = Rig()
 

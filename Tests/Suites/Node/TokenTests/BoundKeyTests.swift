@@ -5,6 +5,7 @@ import Testing
 
 @testable import Token
 
+/// With other tests, this suite proves the following. A bound key is limited to its name and channels.
 @Suite("Keys for one agent", .timeLimit(.minutes(10))) struct BoundKeyTests {
   private let name = "acme/team/room"
   private var bench = TokenBench()

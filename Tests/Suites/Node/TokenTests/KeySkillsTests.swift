@@ -5,6 +5,8 @@ import TrustMessages
 
 @testable import Token
 
+/// With other tests, this suite proves the following. An expired worker starts no call, and a credential's key serves and
+/// exports only the credential's skills. A credential's API key claims and exports only its skills.
 @Suite("The skills that a key may serve", .timeLimit(.minutes(10))) struct KeySkillsTests {
   private typealias Key = (caller: TokenCaller, id: String)
 

@@ -11,6 +11,8 @@ import Trust
 import TrustMessages
 
 /// The cluster `host` exports, and this one imports. Pages cross as JSON.
+///
+/// A peer's skills carry its suffix.
 @Suite("Exports carry their skills' records to a peer", .timeLimit(.minutes(10)))
 struct PeerCatalogTests {
   private var exports: [String: TrustExport] = [:]

@@ -9,6 +9,9 @@ import TrustMessages
 @testable import Token
 
 /// The peers `host` and `away`. Tenants of `away` are on another node than its peers' accounts.
+///
+/// With other tests, this suite proves the following. Guests' tokens and exports expire with their keys. A peer's recreated
+/// tenant inherits no access.
 @Suite("What a credential creates at peers ends with it", .timeLimit(.minutes(10)))
 struct PeerEndingTests {
   private static let room = "acme/team/room"

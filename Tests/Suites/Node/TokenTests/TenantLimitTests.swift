@@ -5,6 +5,8 @@ import Testing
 
 @testable import Token
 
+/// With other tests, this suite proves the following. The limit of skills holds across nodes; a long purge outlasts Ctrl-C
+/// and explains a failover.
 @Suite("Limits of a tenant", .timeLimit(.minutes(10))) struct TenantLimitTests {
   private var bench = TokenBench()
 

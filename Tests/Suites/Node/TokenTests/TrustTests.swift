@@ -8,6 +8,8 @@ import TrustMessages
 @testable import Token
 @testable import Trust
 
+/// With other tests, this suite proves the following. Keys and rules expire with the key that made them. A peer speaks only
+/// for its own agents.
 @Suite("Issuers and peers", .timeLimit(.minutes(10))) struct TrustTests {
   private static let room = "acme/team/room"
   private static func signer(_ seeds: UInt8...) -> ClusterSigner {

@@ -5,6 +5,7 @@ import Seeded
 import SessionWire
 import Testing
 
+/// With other tests, this suite proves the following. A large payload holds up neither small calls nor renewals.
 @Suite("The order of a session's messages", .timeLimit(.minutes(5)))
 struct SessionOrderTests {
   private let path = SessionPath()

@@ -3,6 +3,8 @@ import ChannelMessages
 import SkillSearch
 import Testing
 
+/// With other tests, this suite proves the following. Search ranks own and trusted skills together, ahead of strangers'
+/// skills.
 @Suite struct SearchTrustTests {
   private var skills = SearchFixture()
 

@@ -2,6 +2,7 @@ import Base
 import Registry
 import Testing
 
+/// With other tests, this suite proves the following. A tenant's registrations are protected.
 @Suite("Registrations of tenants", .timeLimit(.minutes(10))) struct TenantTests {
   private var rig = RegistryRig { $0.notesDisplaced = true }
   private var tenants: TenantRegistry

@@ -11,6 +11,8 @@ internal import Tls
 
 @testable internal import Loop
 
+/// With other tests, this suite proves the following. Agents and the sidecar try every address of a name, use proxies and
+/// the system's CAs, and are back within a minute of a change of IP address.
 @Suite("Dialling", .timeLimit(.minutes(2))) struct DialTests {
   /// The second address of `localhost`; a machine without IPv6 has only the first.
   private static let lastLoopback =

@@ -5,6 +5,8 @@ internal import Loop
 internal import Report
 import Testing
 
+/// With other tests, this suite proves the following. Agents and the sidecar try every address of a name, use proxies and
+/// the system's CAs, and are back within a minute of a change of IP address.
 @Suite("Forward proxies", .timeLimit(.minutes(2))) struct ProxyTests {
   private let target = Endpoint.tcp(host: "relay.test", port: 443)
 

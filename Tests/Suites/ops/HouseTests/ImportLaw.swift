@@ -2,6 +2,8 @@ import Testing
 
 /// The imports that each room may have. The compiler proves that a target imports only what the
 /// manifest gives it; this proves that the manifest, and each room, keep the law.
+///
+/// Engines import neither Foundation, Glibc nor MLS.
 @Suite("The import law", .timeLimit(.minutes(10)))
 struct ImportLaw {
   /// Rooms that decide or translate: bytes and values in, values and bytes out.

@@ -1,6 +1,5 @@
 """The manual's checks fail for planted faults, and links that leave docs/ work in the site."""
 
-import contextlib
 import pathlib
 import re
 import shutil
@@ -17,11 +16,18 @@ from docs_check import (  # noqa: E402
     check_excerpts,
     check_one_way,
     check_other_projects,
-    check_proofs,
     check_stands_alone,
     check_terms,
 )
-from docs_figures import PAGES, check_figures, read_results, with_fresh_figures  # noqa: E402
+from docs_figures import (  # noqa: E402
+    PAGES,
+    check_figures,
+    check_results_page,
+    read_measurements,
+    read_results,
+    results_page,
+    with_fresh_figures,
+)
 
 
 class Figures(unittest.TestCase):
@@ -33,6 +39,15 @@ class Figures(unittest.TestCase):
         self.assertEqual(check_figures(self.texts, self.results), [])
         self.results["rate/1"]["figures"][0]["ratios"]["JetStream"] += 1
         self.assertEqual(len(check_figures(self.texts, self.results)), 2)
+
+    def test_a_new_figure_in_either_file_makes_the_page_of_results_stale(self):
+        measurements = read_measurements()
+        page = results_page(self.results, measurements)
+        self.assertEqual(check_results_page(page, self.results, measurements), [])
+        measurements["regions"]["round-trips"]["results"] += "| new | 1 | 2 | 3 |"
+        self.assertEqual(len(check_results_page(page, self.results, measurements)), 1)
+        self.results["rate/1"]["figures"][0]["ratios"]["JetStream"] += 1
+        self.assertEqual(len(check_results_page(page, self.results, read_measurements())), 1)
 
     def test_an_edited_figure_and_a_removed_block_are_found(self):
         for old, new in (("times JetStream's", "times Celery's"), ("<!-- figures: headlines -->", "")):
@@ -205,18 +220,6 @@ class Excerpts(unittest.TestCase):
         text = "```python\ncall()\n```\n"
         self.assertEqual(len(check_excerpts(pathlib.Path("README.md"), text)), 1)
         self.assertEqual(check_excerpts(pathlib.Path("docs/README.md"), text), [])
-
-
-class Proofs(unittest.TestCase):
-    def test_a_promise_needs_tests_that_exist(self):
-        text = (
-            "| promise | test |\n|---|---|\n"
-            "| Kept | `killloop.py` (root), `QueueTests`, `LaneTests`, `ops/dev/simulate queue` |\n"
-            "| Stale | `gone.py --only kill`, `GoneTests` |\n"
-            "| Bare | |\n"
-        )
-        with contextlib.chdir(ROOT):
-            self.assertEqual([line.split(": ")[1] for line in check_proofs(text)], ["gone.py", "GoneTests", "Bare"])
 
 
 class Guides(unittest.TestCase):
