@@ -1,7 +1,7 @@
 /// The file descriptors that a process keeps free of accepted connections, for its own files and the connections that it dials.
 ///
 /// The kernel hands out the lowest free number (POSIX, "File Descriptor Allocation"). So the reserve is the highest numbers below
-/// the limit on open files, and nothing has to be counted.
+/// the limit on open files, and nothing has to be counted. A node whose own files do not fit into the reserve exits.
 public struct DescriptorReserve: Sendable {
   /// The part of the reserve that one listener may use, as a divisor: a flood on one port does not lock the others.
   public enum Share: Int, Sendable {

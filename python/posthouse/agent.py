@@ -269,6 +269,8 @@ class Agent(AgentBase, CallMethods):
     async def trust(self, name: str, tenant: str, fingerprint: str) -> None:
         """Pins the key of another agent as verified.
 
+        This works in one direction. To verify a channel's admin by its fingerprint, trust the admin before you join.
+
         A name has one trusted fingerprint, and a second one replaces it with a warning. A trusted worker of the same
         skill that has no configured skill secret receives this worker's secret, unless the queue is paused.
 
@@ -303,6 +305,10 @@ class Agent(AgentBase, CallMethods):
 
         An agent without a directory forgets this when it is closed.
 
+        The agent no longer admits the affected agents to channels, or accepts their Welcomes, whatever secret or pin
+        they have. An affected member counts as unverified, with the event ``protection_changed``, but can read until an
+        admin removes it. Each agent has its own list, so configure all admins alike.
+
         Args:
             fingerprint: The fingerprint of a root, a credential, a skill or an agent's key.
 
@@ -328,6 +334,8 @@ class Agent(AgentBase, CallMethods):
     async def create_channel(self, name: str, timeout: float | None = None, *, replace: bool = False) -> Channel:
         """Opens a channel of this agent's own, or goes on with it. ``invite_verified`` lets others in.
 
+        Channels' names are compared byte by byte, so normalise a name that people type, for example to Unicode NFC.
+
         Args:
             name: The channel's name, ``tenant/namespace/service``.
             timeout: Seconds to wait. None waits without a limit.
@@ -345,6 +353,12 @@ class Agent(AgentBase, CallMethods):
 
     async def join_channel(self, name: str, invitation: Invitation | str, timeout: float = 60.0) -> Channel:
         """Joins a channel by invitation, or opens it if this agent is still a member.
+
+        If the directory has the channel already, the agent reads it for up to 3 s to learn whether it was removed.
+
+        The agent replaces a member of the same tenant and name, except that an ordinary member never replaces an admin.
+        Two Unicode spellings of a name count as one member. The other members get the event ``key_changed``, or
+        ``joined`` if a trusted credential certifies the new key.
 
         Args:
             name: The channel's name, ``tenant/namespace/service``.
@@ -379,6 +393,8 @@ class Agent(AgentBase, CallMethods):
 
     async def offer_key_packages(self, public: bool = False, timeout: float | None = 30.0) -> None:
         """Lets others add this agent to their channels while it is offline.
+
+        The call withdraws the packages that an earlier process of the same agent has offered.
 
         Args:
             public: Whether agents of other tenants may add this one, too.

@@ -123,6 +123,12 @@ class Channel:
     ) -> bytes:
         """Adds an agent by its key package.
 
+        Always pass ``tenant`` for a guest. Otherwise the guest counts as an agent of the channel's tenant, so it
+        becomes an admin, and can replace a member of its name.
+
+        A credential verifies whichever agent of that tenant has made the package. If the package came through the
+        relay, check the agent's name in ``roster``.
+
         Args:
             key_package: The key package of the new member.
             timeout: Seconds to wait. None waits without a limit.
@@ -150,6 +156,10 @@ class Channel:
     ) -> None:
         """Adds an agent that offers key packages, also while it is offline; it comes in by ``join_added``.
 
+        Without a fingerprint or a trusted credential, the agent is unverified, and its first key is pinned. A changed
+        key is accepted only if a trusted root certifies it for that name, and you have given no fingerprint. If the
+        name is a member already, remove that member first.
+
         Args:
             name: The other agent's name.
             tenant: The new member's tenant. None is the channel's own.
@@ -165,6 +175,9 @@ class Channel:
 
     async def invite(self, max_uses: int = 1, ttl: int = 3600, timeout: float | None = None) -> str:
         """Makes a token that lets others ask to join. They are unverified, unless a trusted credential proves them.
+
+        In a channel that requires verified members, the token admits any holder with a trusted credential, whatever its
+        name, and in the default role. It then has a secret part, which the SDK does not send to the relay.
 
         Args:
             max_uses: How many agents may join with the invitation.
@@ -190,6 +203,8 @@ class Channel:
     ) -> Invitation:
         """Makes an invitation that the relay can neither use nor redirect. Its holder joins as a verified member.
 
+        Removing or demoting a verified admin revokes all open verified invitations.
+
         Args:
             tenant: The new member's tenant. None is the channel's own.
             role: The new member's role. None is ``admin`` for the channel's own tenant, and ``member`` for others.
@@ -209,6 +224,9 @@ class Channel:
     async def invite_agent(self, agent: FoundAgent, timeout: float = 60.0) -> None:
         """Asks an agent that ``discover`` found into this channel, and waits until it has accepted.
 
+        The relay decides which agent a search finds. So a channel that requires verified members admits only a key
+        whose fingerprint you have given to ``trust``. The agent's tenant is that of its contact channel.
+
         Args:
             agent: An agent that ``discover`` has found.
             timeout: Seconds to wait.
@@ -221,6 +239,9 @@ class Channel:
 
     async def members(self) -> list[str]:
         """Lists the members' labels.
+
+        A label is usually the bare name. A guest is labelled ``tenant/name`` if another member has the same name, or if
+        a member of the channel's tenant once had it.
 
         Returns:
             The labels, this agent's among them.
@@ -255,6 +276,8 @@ class Channel:
     async def member_events(self, after: int = 0, timeout: float | None = 0.0) -> list[MemberEvent]:
         """The events with a ``number`` above ``after``; waits for the first, and returns none at the timeout.
 
+        Only the last 256 events are available.
+
         Args:
             after: The ``number`` of the last event that the program knows, or 0.
             timeout: Seconds to wait. None waits without a limit.
@@ -269,6 +292,9 @@ class Channel:
 
     async def require_verified(self, timeout: float | None = None) -> None:
         """From now on, and for good, only verified members can be in this channel.
+
+        Read ``roster`` before you send, because a dishonest relay may have let in an uninvited agent that has a
+        credential. Until this call or ``verify_member``, a member that joined with a plain token cannot verify others.
 
         Args:
             timeout: Seconds to wait. None waits without a limit.
@@ -295,6 +321,8 @@ class Channel:
 
     async def verify_member(self, name: str, fingerprint: str, timeout: float | None = None) -> None:
         """Marks a member as verified if its key has this fingerprint.
+
+        Only a verified admin does so for the whole channel.
 
         Args:
             name: The member's label, as ``members`` shows it.

@@ -165,6 +165,12 @@ class Channel:
 
         With that agent's ``fingerprint`` it is verified, and a package with another key is refused.
 
+        Always pass ``tenant`` for a guest. Otherwise the guest counts as an agent of the channel's tenant, so it
+        becomes an admin, and can replace a member of its name.
+
+        A credential verifies whichever agent of that tenant has made the package. If the package came through the
+        relay, check the agent's name in ``roster``.
+
         Args:
             key_package: The key package of the new member.
             timeout: Seconds to wait. None waits without a limit.
@@ -194,6 +200,10 @@ class Channel:
 
         With its ``fingerprint`` it is verified. Without, its key is the relay's word, and is pinned on first use.
 
+        Without a fingerprint or a trusted credential, the agent is unverified, and its first key is pinned. A changed
+        key is accepted only if a trusted root certifies it for that name, and you have given no fingerprint. If the
+        name is a member already, remove that member first.
+
         Args:
             name: The other agent's name.
             tenant: The new member's tenant. None is the channel's own.
@@ -209,6 +219,9 @@ class Channel:
 
     def invite(self, max_uses: int = 1, ttl: int = 3600, timeout: float | None = None) -> str:
         """Makes a token that lets others ask to join. They are unverified, unless a trusted credential proves them.
+
+        In a channel that requires verified members, the token admits any holder with a trusted credential, whatever its
+        name, and in the default role. It then has a secret part, which the SDK does not send to the relay.
 
         Args:
             max_uses: How many agents may join with the invitation.
@@ -234,6 +247,8 @@ class Channel:
     ) -> Invitation:
         """Makes an invitation that the relay can neither use nor redirect. Its holder joins as a verified member.
 
+        Removing or demoting a verified admin revokes all open verified invitations.
+
         Args:
             tenant: The new member's tenant. None is the channel's own.
             role: The new member's role. None is ``admin`` for the channel's own tenant, and ``member`` for others.
@@ -253,6 +268,9 @@ class Channel:
     def invite_agent(self, agent: FoundAgent, timeout: float = 60.0) -> None:
         """Asks an agent that ``discover`` found into this channel, and waits until it has accepted.
 
+        The relay decides which agent a search finds. So a channel that requires verified members admits only a key
+        whose fingerprint you have given to ``trust``. The agent's tenant is that of its contact channel.
+
         Args:
             agent: An agent that ``discover`` has found.
             timeout: Seconds to wait.
@@ -265,6 +283,9 @@ class Channel:
 
     def members(self) -> list[str]:
         """Lists the members' labels.
+
+        A label is usually the bare name. A guest is labelled ``tenant/name`` if another member has the same name, or if
+        a member of the channel's tenant once had it.
 
         Returns:
             The labels, this agent's among them.
@@ -301,6 +322,8 @@ class Channel:
 
         The last 256 are stored, also over restarts. Reading does not consume them.
 
+        Only the last 256 events are available.
+
         Args:
             after: The ``number`` of the last event that the program knows, or 0.
             timeout: Seconds to wait. None waits without a limit.
@@ -315,6 +338,9 @@ class Channel:
 
     def require_verified(self, timeout: float | None = None) -> None:
         """From now on, and for good, only verified members can be in this channel.
+
+        Read ``roster`` before you send, because a dishonest relay may have let in an uninvited agent that has a
+        credential. Until this call or ``verify_member``, a member that joined with a plain token cannot verify others.
 
         Args:
             timeout: Seconds to wait. None waits without a limit.
@@ -341,6 +367,8 @@ class Channel:
 
     def verify_member(self, name: str, fingerprint: str, timeout: float | None = None) -> None:
         """Marks a member as verified if its key has this fingerprint.
+
+        Only a verified admin does so for the whole channel.
 
         Args:
             name: The member's label, as ``members`` shows it.

@@ -2,6 +2,7 @@ internal import Base
 internal import TaskMessages
 
 /// Artifacts that the agent streams: pieces become events, and stay for those who ask for the task later.
+/// They live only in memory, so a stream fails when either daemon stops.
 struct A2APieces {
   private struct Arriving {
     var name: String

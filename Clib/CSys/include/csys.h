@@ -49,6 +49,7 @@ void sys_keep_memory(int block_bytes, int free_bytes);
 void sys_limit_arenas(int count);
 /// Raises glibc's dynamic thresholds, as any free of such a block does: an arena then keeps up to twice as much free memory
 /// (mallopt(3), M_MMAP_THRESHOLD). A program's own thresholds stay in force, so a library may call this function.
+/// A user can therefore turn the effect off by setting MALLOC_TRIM_THRESHOLD_.
 void sys_expect_blocks(size_t block_bytes);
 /// Returns the free pages inside all heaps to the kernel.
 void sys_trim_heaps(void);

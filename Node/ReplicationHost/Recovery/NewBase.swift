@@ -11,6 +11,9 @@ import SlotStore
 /// pass over the sequences between. `ChannelService.Read` reports them as `lost_from`, and agents as `messages_lost`; the
 /// protocols of Skytale and SLIM cannot. A lost message that its producer repeats is published anew. An MLS group keeps its
 /// generation, but a member that had not read a lost commit must rejoin. After the restore of an old backup, bases exceed 2^53.
+///
+/// If a whole quorum's disks are lost, a late replica may win, and show a message that was never acknowledged at a sequence that
+/// another message had. The loss is reported all the same.
 struct NewBase: Sendable {
   let slots: [UInt16]
   /// The sequence at which the slots' channels continue; 0 without slots.
