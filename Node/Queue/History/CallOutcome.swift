@@ -3,7 +3,8 @@ public import AdminMessages
 import CallRules
 import ChannelMessages
 
-/// How a call has ended. `CallOutcomes` in admin.proto describes the cases.
+/// How a call has ended. `CallOutcomes` in admin.proto describes the cases. An error that a handler returns as its result
+/// is a success to the relay. A worker's request for the skill's secret counts like any call.
 public enum CallOutcome: Int, CaseIterable, Sendable {
   case succeeded, errored, refused, unknown, expired, cancelled, dead, aborted
 

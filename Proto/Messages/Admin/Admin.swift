@@ -10199,7 +10199,7 @@ public struct AdminQueue: ProtoMessage {
 }
 
 /// `posthouse.v1.QueueFigures`. The outcomes and times of a skill's calls.
-/// docs/internals/call-history.md defines them.
+/// Node/Queue/History/QueueHistory.swift defines them.
 public struct AdminQueueFigures: ProtoMessage {
   /// `outcomes`, field 1. Since its node loaded the queue, as the next two.
   public var outcomes: AdminCallOutcomes?

@@ -869,8 +869,8 @@ public struct QueueCall: ProtoMessage {
       yield &_storage.hasControlSlot
     }
   }
-  /// `saves`, field 61. Saved states and questions: docs/internals/queue-states.md. the states so
-  /// far. With each change, the draft becomes the saved state.
+  /// `saves`, field 61. Saved states and questions: docs/specification/parked-calls.md. the states
+  /// so far. With each change, the draft becomes the saved state.
   @inlinable public var saves: UInt32 {
     get { _storage.saves }
     _modify {
