@@ -28,11 +28,7 @@ markdown_extensions:
       # The anchors that GitHub makes.
       slugify: !!python/object/apply:pymdownx.slugs.slugify {kwds: {case: lower}}
   - pymdownx.highlight
-  - pymdownx.superfences:
-      custom_fences:
-        - name: mermaid
-          class: mermaid
-          format: !!python/name:pymdownx.superfences.fence_code_format
+  - pymdownx.superfences
 
 # ops/dev/docs builds with --strict, so each warning fails the build.
 validation:
@@ -43,124 +39,85 @@ validation:
 
 # source/PATH is a file outside docs/ that some page links to: see ops/dev/docs_hooks.py.
 nav:
-  - Home: README.md
-  - Tutorials:
+  - Start:
+      - README.md
+      - concepts.md
       - tutorials/first-call.md
       - tutorials/worker-crash.md
+      - tutorials/partner.md
       - tutorials/private-channel.md
       - tutorials/failover.md
-      - tutorials/regions.md
-      - Examples: source/examples/README.md
+      - source/examples/README.md
       - source/examples/trip_planner/README.md
   - Building agents:
-      - Overview: agents/README.md
       - Calls:
           - agents/calls.md
           - agents/types.md
-          - agents/schemas.md
           - agents/streams.md
           - agents/jobs.md
           - agents/questions.md
-          - agents/files.md
-          - agents/sessions.md
-          - agents/chat.md
           - agents/retries.md
           - agents/scheduling.md
           - agents/overload.md
           - agents/catalogue.md
-      - Deploying and testing:
-          - agents/workers.md
-          - agents/credentials.md
-          - agents/renewal.md
-          - agents/policy.md
-          - agents/networks.md
-          - agents/regions.md
           - agents/testing.md
           - agents/debugging.md
+      - Production:
+          - agents/credentials.md
+          - agents/workers.md
+          - agents/policy.md
+          - agents/networks.md
       - Channels:
           - agents/channels.md
-          - agents/delivery.md
-      - Frameworks and assistants:
+      - Frameworks and protocols:
           - agents/frameworks.md
           - agents/conversations.md
           - agents/assistants.md
           - agents/mcp-servers.md
-          - agents/mcp.md
+          - agents/a2a.md
           - agents/gateway.md
           - agents/http-services.md
-          - agents/a2a.md
       - Languages:
-          - agents/libraries.md
-          - agents/backends.md
           - agents/nodejs.md
           - agents/swift.md
           - agents/shell.md
+          - agents/platforms.md
   - Operating:
-      - Overview: operating/README.md
       - Going to production:
           - operating/install.md
           - operating/cluster.md
-          - operating/service.md
           - operating/tenants.md
           - operating/monitoring.md
           - operating/backup.md
-          - operating/recovery-key.md
+      - Growing:
           - operating/upgrades.md
-      - Containers and Kubernetes:
+          - operating/sizing.md
+          - operating/regions.md
+          - operating/federation.md
+          - source/ops/config/README.md
+      - Containers:
           - operating/containers.md
           - operating/kubernetes.md
-          - operating/kubernetes-workers.md
-          - operating/kubernetes-backups.md
           - operating/kubernetes-regions.md
-          - operating/kubernetes-gitops.md
-      - Calls and usage:
-          - operating/console.md
-          - operating/slow-calls.md
-          - operating/failed-jobs.md
-          - operating/erasing-calls.md
-          - operating/usage.md
-          - operating/metrics.md
-      - Access and trust:
-          - operating/access.md
-          - operating/credentials.md
-          - operating/peers.md
-          - operating/issuers.md
-          - operating/tls.md
-          - operating/audit.md
-      - Network:
+      - Network and access:
           - operating/proxies.md
-          - operating/quic.md
-          - operating/registry.md
-      - Machines:
-          - operating/platforms.md
-          - operating/sizing.md
-          - operating/memory.md
-          - operating/many-skills.md
-          - Sample configurations: source/ops/config/README.md
-      - Regions and replicas:
-          - operating/regions.md
-          - operating/bindings.md
-          - operating/replication.md
-          - operating/metadata.md
+          - operating/tls.md
+          - operating/access.md
+          - operating/issuers.md
       - Runbooks:
-          - By symptom: operating/runbooks/README.md
-          - operating/runbooks/connections.md
-          - operating/runbooks/node-not-ready.md
-          - operating/runbooks/not-safe.md
-          - operating/failures.md
+          - operating/runbooks/README.md
+          - operating/runbooks/calls.md
+          - operating/runbooks/failures.md
+          - operating/runbooks/disk.md
           - operating/runbooks/replicas.md
-          - operating/disk.md
-          - operating/after-restore.md
-          - operating/runbooks/stuck-channels.md
-          - operating/runbooks/registry.md
+          - operating/runbooks/metadata.md
   - Explanation:
-      - explanation/choosing.md
-      - explanation/limits.md
-      - explanation/calls.md
+      - explanation/how-it-works.md
       - explanation/guarantees.md
       - explanation/security.md
-      - explanation/replication.md
-      - explanation/channels.md
+      - explanation/threats.md
+      - explanation/limits.md
+      - explanation/choosing.md
       - benchmarks.md
   - Reference:
       - Libraries:
@@ -174,35 +131,24 @@ nav:
           - reference/commands.md
           - reference/api.md
           - reference/gateway.md
-          - reference/a2a-binding.md
           - reference/settings.md
           - reference/metrics.md
       - General:
           - reference/variables.md
           - reference/errors.md
-          - reference/glossary.md
+          - reference/benchmark-results.md
           - source/CHANGELOG.md
   - Compatibility:
-      - Overview: compatibility/README.md
-      - Earlier setups:
-          - compatibility/older-versions.md
-          - compatibility/operating.md
-          - compatibility/manual-setups.md
-          - compatibility/own-ca.md
-          - compatibility/plain-keys.md
-      - Skytale and SLIM:
-          - compatibility/skytale.md
-          - compatibility/skytale-classes.md
-          - reference/python-compatibility.md
-          - compatibility/slim.md
-      - AgentAnycast:
-          - compatibility/agentanycast.md
-          - compatibility/sidecar.md
-          - compatibility/sidecar-access.md
-          - compatibility/a2a.md
-          - compatibility/libp2p.md
+      - compatibility/README.md
+      - compatibility/older-versions.md
+      - compatibility/manual-setups.md
+      - compatibility/skytale.md
+      - reference/python-compatibility.md
+      - compatibility/slim.md
+      - compatibility/agentanycast.md
+      - compatibility/sidecar.md
   - Specification:
-      - Overview: specification/README.md
+      - specification/README.md
       - specification/notation.md
       - specification/credentials.md
       - specification/sign-in.md
@@ -222,76 +168,32 @@ nav:
       - specification/policy.md
       - specification/errors.md
       - specification/records.md
+      - specification/a2a-binding.md
+      - specification/channel-service.md
+      - specification/module-interface.md
       - specification/vectors.md
-  - Internals:
-      - Overview: internals/README.md
-      - internals/architecture.md
-      - internals/glossary.md
-      - Calls:
-          - internals/queues.md
-          - internals/queue-terms.md
-          - internals/queue-rights.md
-          - internals/dispatch.md
-          - internals/queue-pages.md
-          - internals/queue-states.md
-          - internals/queue-loading.md
-          - internals/sessions.md
-          - internals/payloads.md
-          - internals/queue-faults.md
-          - internals/lanes.md
-          - internals/idle-skills.md
-          - internals/call-history.md
-          - internals/catalogue.md
-          - internals/search.md
-          - internals/bans.md
-      - Agents:
-          - internals/agents.md
-          - internals/client-core.md
-          - internals/module-interface.md
-          - internals/module-build.md
-          - internals/module-safety.md
-          - internals/mls.md
-          - internals/members.md
-          - internals/credentials.md
-          - internals/bridges.md
-          - internals/gateway.md
-          - internals/mcp.md
-      - Node:
-          - internals/channel-service.md
-          - internals/tenants.md
-          - internals/recovery.md
-          - internals/backups.md
+  - Contributing:
+      - contributing/README.md
+      - contributing/building.md
+      - contributing/releasing.md
+      - contributing/proofs.md
+      - source/Tests/README.md
+      - Internals:
+          - internals/architecture.md
           - internals/storage.md
-          - internals/repair.md
-          - internals/takeover.md
-          - internals/quic.md
-      - Cluster:
-          - internals/cluster-host.md
-          - internals/bootstrap.md
-          - internals/joining.md
-          - internals/ring-and-membership.md
-          - internals/etcd.md
-          - internals/links.md
-          - internals/slow-links.md
-          - internals/detours.md
-          - internals/starvation.md
-          - internals/slot-moves.md
-          - internals/copies.md
-          - internals/slow-replication.md
-          - internals/failover.md
-          - internals/switchover.md
+          - internals/cluster.md
+          - internals/replication.md
           - internals/regions.md
-          - internals/relocation.md
-          - internals/tokens-in-a-cluster.md
-          - internals/idle-traffic.md
-          - internals/policies.md
-      - Other protocols:
-          - internals/registry-and-gossip.md
-          - internals/slim.md
-          - internals/sidecar.md
-          - internals/p2p.md
+          - internals/trust.md
+          - internals/queues.md
+          - internals/dispatch.md
+          - internals/catalogue.md
+          - internals/channels.md
+          - internals/agents.md
+          - internals/bridges.md
+          - internals/simulator.md
       - Decisions:
-          - Overview: decisions/README.md
+          - decisions/README.md
           - decisions/0001-the-node-is-a-value.md
           - decisions/0002-dependencies.md
           - decisions/0003-archive-format.md
@@ -318,14 +220,3 @@ nav:
           - decisions/0026-saved-states.md
           - decisions/0027-gateway.md
           - decisions/0028-managed-certificates.md
-  - Contributing:
-      - Overview: contributing/README.md
-      - contributing/building.md
-      - contributing/releasing.md
-      - Tests and benchmarks:
-          - source/Tests/README.md
-          - contributing/proofs.md
-          - contributing/soak.md
-          - contributing/security-tests.md
-          - internals/simulator.md
-          - contributing/benchmarking.md

@@ -39,7 +39,7 @@ groups:
       - alert: PosthouseBackupOld
         expr: posthouse_backup_last_timestamp_seconds > 0 and time() - posthouse_backup_last_timestamp_seconds > 7 * 86400
         annotations:
-          summary: "the last backup of {{ $labels.instance }} is older than 7 days; posthouse backup create"
+          summary: "the last backup of {{ $labels.instance }} is older than 7 days; posthouse cluster backup"
       - alert: PosthouseDiskLow
         expr: posthouse_disk_free_bytes < 2 * 1024 * 1024 * 1024
         for: 5m

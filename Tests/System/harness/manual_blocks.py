@@ -22,7 +22,7 @@ MANUAL_SETUPS = {
 BLOCK = re.compile(r"(?:^ *<!-- (?P<mark>[^\n]+) -->\n)?^ *```(?P<language>[^\n]*)\n(?P<text>.*?)^ *```$", re.M | re.S)
 TYPED = re.compile(r"run: (?P<name>[\w-]+) on (?P<hosts>each|desk|n\d(,n\d)*)")
 # A block in any other language, or in none, counts as commands.
-NOT_COMMANDS = {"text", "toml", "yaml", "json", "ini", "python", "promql", "nginx", "haproxy", "mermaid"}
+NOT_COMMANDS = {"text", "toml", "yaml", "json", "ini", "python", "promql", "nginx", "haproxy"}
 READERS = {
     "backup": "restored.py, cluster_backup.py",
     "cluster": "cluster_join.py",

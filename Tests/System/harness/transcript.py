@@ -9,7 +9,7 @@ the values in VOLATILE may differ. An HTML comment on the line before a block ch
     <!-- repeat -->       the reader repeats each command until its output is as shown
     <!-- skip: WHY -->    the block is not run
 
-Any other block, except a diagram, is an error."""
+Any other block is an error."""
 
 import re
 import socket
@@ -46,7 +46,7 @@ def steps(page: str) -> Iterator[File | Command]:
         mark = block["mark"] or ""
         text = block["text"]
         line = page.count("\n", 0, block.start("text")) + 1
-        if block["language"] == "mermaid" or mark.startswith("skip: "):
+        if mark.startswith("skip: "):
             continue
         if mark.startswith("file: "):
             yield File(mark.removeprefix("file: "), text)
