@@ -335,7 +335,7 @@ extension SettingSchema {
       flag: "--seeds", placeholder: "HOST:PORT,..."),
     SettingKey(
       "cluster.expect", .integer(0...Int64(Limits.ringNodes)), "0",
-      "Number of nodes: when so many find each other by the seeds and none has a cluster, they bootstrap one.",
+      "Number of all nodes: when so many find each other by the seeds and none has a cluster, they bootstrap one.",
       flag: "--expect", placeholder: "N"),
     SettingKey(
       "cluster.zone", .string, "",

@@ -39,10 +39,11 @@ public struct RingSlot: Hashable, Sendable {
 
 /// Which node owns which slot: a value, the same on every node that has the same revision.
 ///
-/// Two numbers tell maps apart. `version` counts layouts that operators applied. `revision` rises with every
-/// change, also when a hand-over ends: of two maps the larger revision is the newer.
+/// Two numbers tell maps apart. `version` counts the applied layouts, and also rises when a failover is called off.
+/// `revision` rises with every change, also when a hand-over ends: of two maps the larger revision is the newer.
 ///
 /// Pools and bindings append private slots (`SlotSpace`). A slot that a map does not have yet has no owner in it, and epoch 0.
+/// A map never loses a slot.
 public struct RingMap: Hashable, Sendable {
   /// The map has `1 << slotBits` hash slots.
   public let slotBits: Int

@@ -148,6 +148,7 @@ extension NodeEngine {
   }
 
   /// Ends the streams that wait for new messages of archived channels in these slots, as no majority answers.
+  /// This node may be cut off, and their agents then find the new owner through another node. SLIM apps are not notified.
   public mutating func endReaders(of slots: Set<UInt16>, sparing spared: SessionID) {
     for c in loaded.filter({ $0.ref.archived && slots.contains($0.slot) }) {
       for s in c.subscriptions where s.until == .max && s.session.id != spared {

@@ -6,7 +6,8 @@ internal import Store
 
 enum BackupVerify: Command {
   static let form: CommandForm = CommandForm(
-    "backup verify", "Check every file of a node's or a cluster's backup. No node is required.",
+    "backup verify",
+    "Check every file of a node's or a cluster's backup. No node is required. A copy of a data directory must be writable.",
     arguments: [CommandArgument("DIR")], options: [BackupEncryption.keyOption],
     examples: ["posthouse backup verify /mnt/backups/2026-01-31"])
 

@@ -12,7 +12,7 @@ enum ClusterBackup: Command {
     "cluster backup",
     "Back up every node while it serves. DIR is a new directory on this machine. "
       + "An admin token must not be read-only. An interrupted command leaves DIR.unfinished-*, until you use that "
-      + "name again.",
+      + "name again. Until its files are downloaded, a node cannot free their disk space.",
     arguments: [CommandArgument("DIR")],
     options: [
       CommandOption(

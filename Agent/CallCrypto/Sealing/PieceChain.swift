@@ -13,8 +13,6 @@ private let suite = CipherSuite.calls
 ///
 /// With an `authentication` key the nonce is a MAC of the piece instead, as in SIV (RFC 5297). Whoever has only `key` then cannot
 /// forge a piece, and a worker of 0.2.0 still opens it.
-///
-/// The MAC takes the nonce's place so that a worker of 0.2.0 sees an ordinary piece.
 package struct PieceChain {
   static let tagBytes = 16
   /// Enough for the associated data of a call's piece, and for what its MAC adds.

@@ -4,6 +4,8 @@ package import ChannelMessages
 package import Credentials
 
 /// Decides whether a queue key or a record is the skill's, and whether a caller is who it says. It owns the pins of skills.
+///
+/// Calls wait while the relay shows an older or expired key, as after a restore, because the next worker replaces that key.
 package struct SkillTrust: Sendable {
   package let roots: TrustedRoots
   private let store: any HostStore

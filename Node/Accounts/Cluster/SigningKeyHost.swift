@@ -13,6 +13,8 @@ import TrustMessages
 /// highest edition on any node counts.
 ///
 /// After an eviction the host announces and activates a new key by itself, and then drops the previous one.
+///
+/// A node that is cut off and misses an announcement refuses that key's tokens until its first fetch after the partition.
 package final class SigningKeyHost: AccountsPart, @unchecked Sendable {
   /// Whether the keys here are the cluster's. From any thread.
   let hasKeys = Guarded(false)

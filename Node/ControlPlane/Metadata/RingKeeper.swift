@@ -372,7 +372,8 @@ extension RingKeeper.Draft {
   fileprivate mutating func raiseIntent() { intent = intent.raised(by: ledger.current.nodes) }
 
   /// Begins all moves anew whose target has lost its disk, or gone back to a backup: a source may have sealed a copy on the
-  /// former disk, and must not hand its slot to the present one.
+  /// former disk, and must not hand its slot to the present one. The metadata hears of a backup about a second after its start.
+  /// A hand-over that ends before then makes the node an owner on a backup, which holds an election.
   mutating func renewMoves(toDisksLostSince before: Self) {
     let lost = relays.filter { $0.value.losses > before.relays[$0.key]?.losses ?? .max }
     if lost.isEmpty { return }
