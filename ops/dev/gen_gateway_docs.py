@@ -105,7 +105,7 @@ CHAPTERS = [
         "Served agents",
         "conversations.md",
         "",
-        {"Streamed text": "_toolkit/agent_skill", "Saved runs": "_toolkit/served_run"},
+        {"Prompts": "_toolkit/chat", "Streamed text": "_toolkit/agent_skill", "Saved runs": "_toolkit/served_run"},
     ),
 ]
 

@@ -112,6 +112,9 @@ def handler(server: Any) -> Handler:  # noqa: ANN401 - an MCPServer, a FastMCP o
     elicitation. The relay's statistics count a call as failed if its result has ``isError``, or its error has the
     code -32603 or one that the server defines.
 
+    A worker has at most 2,048 sessions and subscriptions, and one caller gets at most three quarters of them. A client
+    beyond that tries again until its deadline.
+
     In a wrapper without ``functools.wraps``, the skill has neither the tag nor the description, and the lifespan
     starts only with the first request. Clients have no sessions, subscriptions count against ``concurrency``, and a
     gateway's requests are refused.

@@ -1,4 +1,8 @@
-"""The request of a served agent: a prompt, or a list of messages with files."""
+"""The request of a served agent: a prompt, or a list of messages with files.
+
+The model gets a text file as text, and any other file in its framework's own form. If you give ``add_skill`` an
+``input_schema`` of your own for an agent that expects a prompt, the prompt is the request as JSON, followed by its
+files. A model that has a served agent as a tool is offered only the prompt, and no list of messages."""
 
 from __future__ import annotations
 

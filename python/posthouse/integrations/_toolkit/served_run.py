@@ -7,6 +7,10 @@ Each save sends the whole run. A run above 16 MiB, or with a value that its fram
 a warning but cannot ask. With ``resumable=False`` nothing is saved, tools make plain calls, and every attempt starts
 again.
 
+``run_options`` builds the context again for each attempt and each answer, sometimes twice. The adapter then restores
+the run's changes to that context. It never restores an object that ``run_options`` shares between runs, or the inner
+state of a library's objects.
+
 A history gets each turn once, unless ``resumable`` is False, and leaves out a turn that fails or is cancelled. If a
 finished turn is too large to save and its worker dies, the call fails with ``RunLost``. A skill with a history
 refuses messages with the role ``assistant``."""
