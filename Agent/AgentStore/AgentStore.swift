@@ -11,8 +11,8 @@ internal import class Report.Lock
 /// `agent.read` (`ReadMarks`), and `agent.lock`. The WebAssembly module has the same files.
 ///
 /// Each version of a row is sealed with AES-256-GCM, under a key that derives from `agent.key` and a random salt. Whoever
-/// has both files can act as the agent. A database of an earlier format continues in the present one, which older versions
-/// refuse.
+/// has that key and `agent.db` can act as the agent. A database of an earlier format continues in the present one, which
+/// older versions refuse.
 ///
 /// A channel has up to four rows, so that a message does not rewrite the group, which takes 400 KB with 1,000 members: the
 /// group, the message keys with the cursor, known gaps and bad commits, and the membership.

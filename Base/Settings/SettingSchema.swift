@@ -289,7 +289,10 @@ extension SettingSchema {
       "federation.insecure", .list, "",
       "The same without TLS, each with the one relay id it may speak for.",
       flag: "--federation-insecure", placeholder: "NAME=HOST:PORT,..."),
-    SettingKey("federation.interval", .duration, "1s", "Between rounds of exchanges."),
+    SettingKey(
+      "federation.interval", .duration, "1s",
+      "Between rounds of the registry's exchanges. The catalogue of skills is exchanged after each change instead."
+    ),
     SettingKey(
       "federation.fanout", .integer(1...100), "3", "TLS peers called in a round, drawn anew."),
     SettingKey(

@@ -210,6 +210,10 @@ class Agent(AgentBase, CallMethods):
         and one that freezes within its ``lease``. An outdated result grants no access, because the queue checks every
         call.
 
+        Patterns and tags are case-sensitive. Common English words such as "the" match only if the query has no others.
+        Chinese, Japanese, Korean and Thai match by pairs of characters. Only the first 128 distinct words of a query
+        count, and the first 2,048 of a skill. A skill that changes between two pages can be missed or repeated.
+
         Args:
             words: Words of which a skill's name, description or examples have at least one, in any case and ending.
             pattern: A name in which ``*`` is any text. Without a slash it matches the name within the tenant.

@@ -113,7 +113,9 @@ class AgentBase:
             requires_verified: Whether the agent creates and joins only channels that require verified members.
             key_update_interval: Seconds between automatic key updates in a channel. None switches them off.
             nearest: Whether the agent moves to the nearest node that the relay lists. Default: ``POSTHOUSE_NEAREST``,
-                else it does. With False, several addresses are an order of preference.
+                else it does. With False, several addresses are an order of preference. If its node's region is cut
+                off, the agent stays there for local calls, and sends all else through a node of another region. With
+                False, that node must be among the addresses. Two regions of equal size do not count as cut off.
             quic: Whether the agent uses QUIC at the nearest node. Default: ``POSTHOUSE_AGENT_QUIC``, else True.
             carrier: ``http2``, ``websocket``, or ``auto``, which falls back to WebSocket where HTTP/2 does not pass.
                 Default: ``POSTHOUSE_CARRIER``, else ``auto``.
@@ -295,7 +297,8 @@ class AgentBase:
             listed: Whether the skill can be found. An unlisted skill publishes nothing, and is called by its name. It
                 still checks its requests.
             callers: Other tenants that may call, or ``"*"`` for all of this cluster. If this is set and a policy
-                lists the skill's callers too, a caller must pass both.
+                lists the skill's callers too, a caller must pass both. If a deployment leaves a tenant out, that
+                tenant's calls fail with ``forbidden``. Its stored jobs wait, and fail only at their deadlines.
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
             concurrency: How many handlers this worker runs at a time. A cancelled handler counts until it has ended. A

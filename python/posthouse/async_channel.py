@@ -158,7 +158,7 @@ class Channel:
 
         Without a fingerprint or a trusted credential, the agent is unverified, and its first key is pinned. A changed
         key is accepted only if a trusted root certifies it for that name, and you have given no fingerprint. If the
-        name is a member already, remove that member first.
+        name is a member already, remove that member first. The added agent must join within seven days.
 
         Args:
             name: The other agent's name.
@@ -373,6 +373,8 @@ class Channel:
 
     async def close_for_all(self, timeout: float | None = 30.0) -> None:
         """Ends the channel for all members.
+
+        Members that use another MLS library would not understand the closing message, so they are removed first.
 
         Args:
             timeout: Seconds to wait. None waits without a limit.

@@ -5,7 +5,10 @@ internal import Settings
 
 enum QueueList: Command {
   static let form = CommandForm(
-    "queue ls", "List the queues of skills, each with its likeliest problem.",
+    "queue ls",
+    "List the queues of skills, each with its likeliest problem. "
+      + "The counts of ended calls start from zero after a restart or a failover, and may do so while a skill has no "
+      + "clients. Control calls count as running, so more calls can run than there are slots.",
     arguments: [CommandArgument("PREFIX", required: false)],
     options: [
       CommandOption("--unserved", "Only skills that were called, but that no worker has served."),
@@ -39,7 +42,8 @@ enum QueueShow: Command {
     "queue show",
     "Show a queue's figures, and why its calls are slow or fail. "
       + "The likeliest cause comes first, and does not change the exit code. Means are exact, and percentiles are "
-      + "estimates. If a node does not answer within 5 seconds, the command shows the rest and exits with 5.",
+      + "estimates. If a node does not answer within 5 seconds, the command shows the rest and exits with 5. "
+      + "A run of 1 second or more counts as a slow handler, even if it is a stream. Its time includes the network.",
     arguments: [CommandArgument("QUEUE")], options: [QueueSource.credential],
     examples: [
       "posthouse queue show acme/translate",
@@ -79,7 +83,7 @@ enum QueueCalls: Command {
     "queue calls",
     "List a queue's open and recent calls, the newest first. "
       + "A slow call has waited and run for 1 second or more. A restart or a failover empties the list of finished "
-      + "calls.",
+      + "calls. A queue remembers at most 500 failed calls, 100 slow or retried ones, and 200 others.",
     arguments: [CommandArgument("QUEUE")],
     options: [
       CommandOption(

@@ -10,7 +10,7 @@ enum QueueRetry: Command {
     "Run a queue's dead letters or failed jobs again. CALL names one job, in any failed state. "
       + "Each job gets all its attempts again, and its original timeout or one hour, whichever is longer. The node "
       + "finishes the change even after Ctrl-C. If the queue moves meanwhile, the command exits with 5: run it again "
-      + "for the rest.",
+      + "for the rest. A group's jobs keep their order, unless over 16,384 jobs would have to wait in memory for that.",
     arguments: JobFilter.arguments, options: JobFilter.options + [QueueSource.credential],
     examples: [
       "posthouse queue retry acme/translate",

@@ -14,8 +14,8 @@ protocol HubMember: AnyObject {
 }
 
 /// Decides when the members of a hub run. A member with input is flushed once, after all input at hand, and is then ticked
-/// until it sleeps. A sleeping member costs no time. SAFETY: touched on the agent's loop only. An idle worker sleeps until
-/// it gets a response or a command, or until its queue key or its credential is due.
+/// until it sleeps. A sleeping member costs no time. An idle worker sleeps until it gets a response or a command, or until
+/// its queue key or its credential is due. SAFETY: touched on the agent's loop only.
 final class HubTurns: @unchecked Sendable {
   /// The state that this type keeps in each member.
   struct Seat {

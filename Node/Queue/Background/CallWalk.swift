@@ -7,8 +7,8 @@ import ChannelMessages
 /// Each call and page has the number of the last walk that is done with it. A call inherits its page's number, and is not paged
 /// out before its visit. The members of a group are changed in their order.
 ///
-/// A call that is about to start is visited first, so no worker gets a job that a purge has yet to reach. A failover ends a
-/// walk, and its committed part stays.
+/// A call that is about to start is visited first, so no worker gets a job that a running purge has yet to reach. Walks run one
+/// after the other, so jobs still start while a purge waits for its turn. A failover ends a walk, and its committed part stays.
 final class CallWalk {
   enum Purpose {
     case count(JobSelection)

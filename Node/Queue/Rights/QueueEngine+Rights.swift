@@ -11,7 +11,7 @@ import Rights
 // - A caller is revoked, banned or no longer listed: its open calls are cancelled, and its failed jobs and dead letters
 //   lose their requests.
 // - A caller's tenant is suspended, or the workers' `callers` omit it: its jobs wait, and running ones finish. If both
-//   hold, the jobs fail.
+//   hold, the jobs fail. The calls without a key of an omitted tenant fail at once, as nobody could fetch their results.
 // - A worker is revoked: its leases end as interrupted, and its terms give way to another worker's. A new owner does not
 //   know the parties of disconnected workers, so there such a lease has to expire.
 // - The author of a saved state is revoked: the call is cancelled, at the latest when it returns to memory.
