@@ -18,9 +18,24 @@ public import Base
 /// `values` has the settings that differ as `old` and `new`, and other facts as texts or lists. Numbers are texts, and `null`
 /// means not set. Actions without values, such as grants and admin tokens, have their facts in `subject`. The outcome
 /// `interrupted` means that the change may or may not have happened. A change of a queue that takes over a second first gets an
-/// entry with `begun`.
+/// entry with `begun`. These actions have values:
+/// - `tenant.create`, `.quota`, `.limits`, `.suspend` and `.resume`: the state, quotas, limits and retention.
+/// - `key.create`, `.skills` and `.revoke`: the tenant, label, scopes, agent, channel patterns, skills and expiry.
+/// - `policy.apply`: the serial, the root, and the difference as a list.
+/// - `issuer.add`, `.remove` and `.keys`: the rule, the source of the issuer's keys, and the keys' digests.
+/// - `federation.card`, `peer.add`, `.keys` and `.replace`: URLs, and digests of keys and CAs.
+/// - `skill.export`: the callers, description and tags.
+/// - `backup.download`: the directory on the machine of `cluster backup`, once the outcome is `done`.
+/// - `queue.*`: the number of calls, and a single call's id. `.retry_selected` and `.purge_selected` have their filters in
+///   `subject`.
+/// - `roster.key` and `roster.ca`: the new state of a node's key or of the CA. Every node records these, and `node.evict` or
+///   `tls.replace_ca` names the operator.
+/// - `join_token.create` and `.revoke`: a new token's expiry, and the node that it replaces.
+/// - `cluster.join`: the node's id, key and hosts, or the reason for a refusal (once in 30 s for each token and code).
+/// - `cluster.call`: the request, and each node's weight, zone, region and state where the plan changes them.
 ///
-/// Refused requests, dry runs and agents' reads are not recorded. An operator's reading of a channel is, as `channel.read`.
+/// Other refused requests, dry runs and agents' reads are not recorded. The node that an operator connects to records
+/// `cluster.call`, `channel.repair`, and `channel.read` for commands such as `channel tail`.
 public struct AuditEntry: Sendable, Equatable {
   /// The caller: `operator`, `admin-token:a1b2`, `key:7abc`, with the details of `AuditActor`.
   public var actor: String

@@ -12,8 +12,7 @@
 /// - `backlog` warns when calls have waited for a minute, also in a paused queue.
 /// - `failing` warns if at least three attempts, and at least a tenth, have failed in 5 minutes.
 ///
-/// The lines about skills, channels and tenants only warn. Each node judges those that it owns, names three and counts the
-/// rest.
+/// The lines about skills and channels only warn. Each node judges those that it owns, names three and counts the rest.
 public enum CheckName: String, CaseIterable, Sendable {
   case node, restart, reload, disk, shares, memory, auth, redacted, files, certificates, ca
   case backups, restore, data, repaired, damage, database, chains

@@ -13,6 +13,9 @@ import Registry
 /// `/mcp`. They have no TLS, and show no callable skills, which require a tenant's token at the HTTP or edge listener. A page
 /// has 100 agents by default, and at most 1,000. `/health` answers 200, or 503 during shutdown, and says `degraded` if another
 /// relay does not answer or the node is not ready.
+///
+/// Both lists accept `limit` and `offset`, and the agents also `skill`. They answer with `total`, `count`, and `agents` or
+/// `skills`. An agent that is registered at another relay has that relay's id in `origin`.
 package final class RegistryApi: HttpHandler {
   private let answerMetrics: @Sendable (HttpRequest, HttpResponder) -> Void
   private let host: RegistryHost

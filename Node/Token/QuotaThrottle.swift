@@ -5,7 +5,7 @@ public import Base
 ///
 /// Each stream of such a tenant also publishes at most four messages a second. A throttled stream waits, and closes with
 /// `draining` if its node stops meanwhile. A publish request above `burstBytes` is refused with `quota_exceeded`, and its
-/// stream closes. So are the tenant's requests for new tokens, keys, channels, invitations, joins and agents.
+/// stream closes. The tenant's requests for new tokens, keys, channels, invitations, joins and agents get that error too.
 public struct QuotaThrottle: Sendable {
   /// Enough for short messages and for changes of a group; 338 MiB a day.
   public static let bytesPerSecond = 4 << 10

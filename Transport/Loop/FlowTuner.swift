@@ -8,7 +8,7 @@ internal import CSys
 /// tenants of a connection, and its loss is not seen.
 final class FlowTuner {
   /// From this round trip on, a connection asks for BBR. CUBIC takes every loss for congestion: at 0.5 % and 200 ms it carries
-  /// about 1 Mbit/s of any link.
+  /// about 1 Mbit/s of any link. An operator who does not want BBR adds `congctl lock cubic` to the route.
   private static let farMicroseconds: Int64 = 10_000
 
   private let descriptor: Int32

@@ -221,7 +221,8 @@ class Agent(AgentBase, CallMethods):
             tenant: The tenant that the skill must belong to, as ``tenant`` or ``tenant@cluster``.
             limit: The largest number of skills on the page, up to 100.
             page_token: The ``next_page_token`` of the previous page of the same search.
-            include_registry: Whether agents in the AgentAnycast registry are found too.
+            include_registry: Whether the first page ends with up to ``limit`` agents of the AgentAnycast registry,
+                which matches only exact skill ids. They are never verified, and ``call`` does not accept them.
             timeout: Seconds to wait. None waits without a limit.
 
         Returns:
@@ -255,6 +256,9 @@ class Agent(AgentBase, CallMethods):
         self, skill: str, tags: Mapping[str, str] | None = None, limit: int = 100, timeout: float | None = 30.0
     ) -> list[FoundAgent]:
         """Finds agents with this skill. Its tag ``posthouse.queue`` is the name to call. See also ``search``.
+
+        The results do not say whether they are verified, so use ``search`` for text that a model will read. The own
+        tenant's skills come first. A skill appears once for each registered worker, or once without a ``peer_id``.
 
         Args:
             skill: The skill's id in the registry.
