@@ -63,7 +63,7 @@ enum SidecarSchema {
     key("bridge.enabled", .boolean, "false", "Serve A2A over HTTP."),
     key(
       "bridge.listen", .string, ":8080",
-      "Where to serve it; as a flag or variable, this switches it on.",
+      "Serve A2A at this address. The flag or the variable switches the port on.",
       "--bridge-listen", "HOST:PORT"),
     key(
       "bridge.url", .string, "",
@@ -84,19 +84,25 @@ enum SidecarSchema {
     key(
       "outbound.credentials", .list, "", "Tokens for other servers: https://HOST[:PORT]=FILE,..."),
     key("metrics.enabled", .boolean, "false", "Serve /metrics and /health."),
-    key("metrics.listen", .string, ":9090", "The same for these.", "--metrics-listen", "HOST:PORT"),
+    key(
+      "metrics.listen", .string, ":9090", "Serve /metrics and /health at this address.",
+      "--metrics-listen", "HOST:PORT"),
     key("mcp.enabled", .boolean, "false", "Serve tools for models, over MCP's Streamable HTTP."),
     key(
-      "mcp.listen", .string, "127.0.0.1:3000", "The same for these; stdio: as --mcp.",
+      "mcp.listen", .string, "127.0.0.1:3000",
+      "Serve tools for models over MCP at this address; stdio: as --mcp.",
       "--mcp-listen", "HOST:PORT"),
     key(
-      "mcp.stdio", .boolean, "false", "Speak MCP on the standard streams.", "--mcp", "BOOLEAN"),
+      "mcp.stdio", .boolean, "false",
+      "Speak MCP on the standard streams. Beside a running daemon, this one is a separate agent.",
+      "--mcp", "BOOLEAN"),
     key(
       "mcp.proxy", .string, "", "An MCP server to start: its tools become skills.",
       "--mcp-proxy", "COMMAND"),
     key("anp.enabled", .boolean, "false", "Serve the agent over ANP."),
     key(
-      "anp.listen", .string, "127.0.0.1:8090", "The same for it.", "--anp-listen", "HOST:PORT"),
+      "anp.listen", .string, "127.0.0.1:8090", "Serve the agent over ANP at this address.",
+      "--anp-listen", "HOST:PORT"),
     key("anycast.registry_addr", .string, "", "A registry of skills: HOST:PORT."),
     key(
       "anycast.registry_addrs", .list, "", "Registries of skills.",

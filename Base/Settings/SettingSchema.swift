@@ -303,7 +303,7 @@ extension SettingSchema {
   private static let peerKeys = [
     SettingKey(
       "p2p.listen", .openAddress(port: 4001), "off",
-      "Relay for libp2p peers that nobody can dial (Circuit Relay v2); on: port 4001 of all addresses.",
+      "A libp2p relay (Circuit Relay v2), whose peer id comes from the file peer.key; on: port 4001 of all addresses.",
       flag: "--p2p", placeholder: "HOST:PORT"),
     SettingKey(
       "p2p.quic", .boolean, "true",

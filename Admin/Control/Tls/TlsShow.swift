@@ -7,7 +7,8 @@ internal import Settings
 /// Ends with 1 for a certificate that does not hold now, so that a script need not read dates.
 enum TlsShow: Command {
   static let form = CommandForm(
-    "tls show", "Show a certificate and when it expires.",
+    "tls show",
+    "Show a certificate and when it expires. The exit status is 1 if it is not valid now.",
     arguments: [CommandArgument("FILE")],
     examples: [
       "posthouse tls show /var/lib/posthouse/certificates/ca.pem",

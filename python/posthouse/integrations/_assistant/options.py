@@ -42,7 +42,8 @@ def parse(arguments: Sequence[str]) -> Options:
         prog="posthouse-mcp",
         description="An MCP server that gives an assistant skills and encrypted channels as tools.",
         epilog="It acts as the agent of POSTHOUSE_CREDENTIAL_FILE, of POSTHOUSE_URL with POSTHOUSE_API_KEY, "
-        "or of `posthouse dev`.",
+        "or of `posthouse dev`. With an API key, a handle works only in servers with the same directory or skill "
+        "secret. Workers that verify their callers require a credential.",
         allow_abbrev=False,
     )
     add = parser.add_argument
