@@ -29,7 +29,7 @@ CALL = "posthouse skill call shout again --credential-file shop.cred"
 def pack(programs, site):
     tree = site.folder / "posthouse-test"
     subprocess.run([ROOT / "ops/package/stage", programs, tree, "/usr/local"], check=True)
-    tarball = site.folder / "posthouse-test-linux-any.tar.gz"
+    tarball = site.folder / "posthouse-0.0.0-linux-any.tar.gz"
     subprocess.run(["tar", "-C", site.folder, "-I", "gzip -1", "-cf", tarball, tree.name], check=True)
     shutil.rmtree(tree)
     return tarball
