@@ -145,7 +145,9 @@ extension SettingSchema {
   ]
 
   private static let archiveKeys = [
-    SettingKey("archive.enabled", .boolean, "true", "Keep messages; false relays them only."),
+    SettingKey(
+      "archive.enabled", .boolean, "true",
+      "Keep messages; false relays them only, and the node then has no queues for calls."),
     SettingKey(
       "archive.durability", .choice(["auto", "written", "synced"]), "auto",
       "When data counts as stored: written survives kill -9, synced a power cut; auto syncs all but plain calls."

@@ -120,7 +120,8 @@ class Agent(AgentBase, CallMethods):
             timeout: Seconds to wait for the relay. None waits without a limit.
 
         Returns:
-            A list of jobs, the newest first. It lacks those that an SDK before 0.5.0 has submitted.
+            A list of jobs, the newest first. It lacks those that an SDK before 0.5.0 has submitted, and those whose key
+            has more than about 1,900 bytes.
 
         Raises:
             TransportError: The relay has not answered in time.
@@ -206,9 +207,9 @@ class Agent(AgentBase, CallMethods):
         or distrusted credential. It also drops results that do not match the pattern, the tags or the tenant. A peer's
         skill is verified only by a root that is trusted for ``tenant@cluster``.
 
-        A change of a record or a policy shows within 5 s. A worker that stops or is killed leaves the count within 3 s,
-        and one that freezes within its ``lease``. An outdated result grants no access, because the queue checks every
-        call.
+        A change of a record or a policy shows within 5 s. A result's ``workers`` drops within 3 s if a worker stops or
+        is killed, and within its ``lease`` if it freezes. An outdated result grants no access, because the queue checks
+        every call.
 
         Patterns and tags are case-sensitive. Common English words such as "the" match only if the query has no others.
         Chinese, Japanese, Korean and Thai match by pairs of characters. Only the first 128 distinct words of a query

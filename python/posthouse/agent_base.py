@@ -302,7 +302,8 @@ class AgentBase:
             requires_verified: Whether only callers that a trusted root or ``trust`` verifies are served. None means
                 yes with a credential, unless that has imported a skill secret and is not yet verified-only.
             concurrency: How many handlers this worker runs at a time. A cancelled handler counts until it has ended. A
-                thread that an async handler starts does not count, so make the handler a plain function to bound it.
+                thread that an async handler has started stops counting when that handler is cancelled. To bound such
+                work, make the handler a plain function.
             control_slots: How many calls with ``control=True`` this worker runs at a time, beside those. Such calls
                 interrupt or inspect other work. They are exempt from ``rate`` and ``max_running``, and any caller may
                 make one, so do only cheap work if ``Call.is_control`` is true.

@@ -64,6 +64,8 @@ class Channel:
         counts only once this task has ended. If this task fails or is cancelled, its message goes to the next task that
         asks. Cancelling a task that waits loses nothing.
 
+        If this task runs on without asking again, its message counts as read after 65,536 further ones, with a warning.
+
         Args:
             timeout: Seconds to wait. None waits without a limit.
 

@@ -103,7 +103,8 @@ class BlockingAgent(AgentBase, BlockingCallMethods):
             timeout: Seconds to wait for the relay. None waits without a limit.
 
         Returns:
-            A list of jobs, the newest first. It lacks those that an SDK before 0.5.0 has submitted.
+            A list of jobs, the newest first. It lacks those that an SDK before 0.5.0 has submitted, and those whose key
+            has more than about 1,900 bytes.
 
         Raises:
             TransportError: The relay has not answered in time.

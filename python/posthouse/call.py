@@ -174,7 +174,7 @@ class Call(Generic[Input]):
         skill: The skill's full name.
         id: The call's id, which is the same in every attempt. Another request under a used key gets another one. An id
             has 32 hexadecimal digits. That other id has 48, so that a service which gets the id as its idempotency key
-            does not take the request for the first one.
+            does not take the request for the first one. That holds only while the relay still stores the key.
         caller: The agent that has made the call.
         attempt: The number of this attempt, from 1. An earlier attempt may have had effects. A question ends none.
         is_last_attempt: Whether a counted retry would make the call a dead letter.

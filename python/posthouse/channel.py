@@ -139,6 +139,9 @@ class Channel:
         counts only once this thread, or its job in a pool, has ended. The ``ChannelError`` with the code
         ``messages_lost`` marks a gap: the next call goes on behind it.
 
+        If this thread runs on without asking again, its message counts as read after 65,536 further ones, with a
+        warning.
+
         Args:
             timeout: Seconds to wait. None waits without a limit.
 
