@@ -18,6 +18,7 @@ package struct DiscoveryMerge {
     case registered, exported
     /// Skills without a worker. A call that waits is better than one that goes to a stranger.
     case idleOwnTenant, idleVerified, idleExported
+    /// Unverified skills of the cluster's other tenants.
     case listed, idleListed
     /// The registration names a queue that the catalogue does not confirm.
     case unconfirmed
