@@ -12,7 +12,7 @@
 # your workers.
 #
 # terminationGracePeriodSeconds must cover the worker's shutdown: the `grace` of 30 s, 5 s for cancelled handlers, and 10 s
-# to exit. Add 30 s for each stop hook. `command` starts Python directly, because a shell may not pass SIGTERM on. No preStop
+# to exit. Add 30 s if there are stop hooks. `command` starts Python directly, because a shell may not pass SIGTERM on. No preStop
 # delay is needed, because the worker itself tells the relay to stop sending calls.
 apiVersion: apps/v1
 kind: Deployment
