@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A restore treats calls as the table in after-restore.md says. Callers and workers run through it.
+"""A restore treats calls as docs/operating/backup.md says. Callers and workers run through it.
 
 --only PARTS  of keys, credentials and lanes"""
 
