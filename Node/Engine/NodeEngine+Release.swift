@@ -10,7 +10,8 @@ struct UnreleasedPart {
 }
 
 // Written here, and released to publishers and readers, are two facts. Between them a part waits in the queue of its slot, so
-// that a slot whose followers lag holds up no other slot.
+// that a slot whose followers lag holds up no other slot. A node without a quorum may be cut off, so it ends the streams that
+// wait for new messages, whose agents then find the new owner through another node. SLIM apps are not notified.
 extension NodeEngine {
   /// The fault of a request whose slot has waited too long for its copies.
   public static let noQuorum = Fault(
@@ -148,7 +149,6 @@ extension NodeEngine {
   }
 
   /// Ends the streams that wait for new messages of archived channels in these slots, as no majority answers.
-  /// This node may be cut off, and their agents then find the new owner through another node. SLIM apps are not notified.
   public mutating func endReaders(of slots: Set<UInt16>, sparing spared: SessionID) {
     for c in loaded.filter({ $0.ref.archived && slots.contains($0.slot) }) {
       for s in c.subscriptions where s.until == .max && s.session.id != spared {

@@ -12,6 +12,15 @@ import RegistryHost
 import ReplicationHost
 import Synchronization
 
+// Streams close with OK after `node drain` and under socket activation. After a SIGTERM without socket activation no
+// successor is listening, so they close with UNAVAILABLE.
+//
+// A SLIM app reconnects within milliseconds if its stream closes with OK and the port is open, but many give up at a closed
+// port. Until the successor serves, SLIM messages are relayed but not archived.
+// A call that crosses the GOAWAY gets REFUSED_STREAM, which gRPC clients retry by themselves.
+//
+// Connections of libp2p peers cannot be handed over, as their Noise and TLS keys are in this process. They stay open until
+// the successor serves, and the peers then make new reservations there, under the same peer id.
 extension NodeHost {
   /// Has whoever runs this node drain it. False: it drains already.
   package func requestDrain(_ order: DrainOrder) -> Bool {
@@ -26,9 +35,6 @@ extension NodeHost {
 
   /// Stops accepting, lets open calls end, ends agents' streams, closes the store. Blocks for at most the
   /// drain time and a little. The node first hands its slots over, as long as `goOn` says so.
-  ///
-  /// Streams close with OK after `node drain` and under socket activation. After a SIGTERM without socket activation no
-  /// successor is listening, so they close with UNAVAILABLE.
   public func drain(handingOverWhile goOn: () -> Bool = { false }) {
     var order = drainOrder.withLock { held in
       let order =
@@ -122,13 +128,6 @@ extension NodeHost {
 
   /// Agents' streams end at once and in good order, but for those of SLIM apps: they go on until the other
   /// node accepts. What else is under way gets its time.
-  ///
-  /// A SLIM app reconnects within milliseconds if its stream closes with OK and the port is open, but many give up at a closed
-  /// port. So without a successor, streams close with UNAVAILABLE. Until the successor serves, SLIM messages are relayed but
-  /// not archived. A call that crosses the GOAWAY gets REFUSED_STREAM, which gRPC clients retry by themselves.
-  ///
-  /// Connections of libp2p peers cannot be handed over, as their Noise and TLS keys are in this process. They stay open until
-  /// the successor serves, and the peers then make new reservations there, under the same peer id.
   private func handOffAndDrain(_ order: DrainOrder) {
     let servers = listeners.grpcServers
     if order.reason == .successor { listeners.adminListener?.leavePath() }
