@@ -92,7 +92,7 @@ public struct TaskCounts: Equatable, Sendable {
 /// 5. No cost grows with the tasks that have ended.
 ///
 /// AgentAnycast's daemon counts no envelopes, and drops duplicates without an acknowledgement (`Limits.taskUpstreamTries`).
-/// It knows no STREAM envelopes either, so the engine refuses streams to it. Since it announces no assignments, it keeps
+/// The daemon knows no STREAM envelopes, so the engine refuses streams to it. Since it announces no assignments, it keeps
 /// each task that it has acknowledged.
 public struct TaskEngine: Sendable {
   public let settings: TaskSettings

@@ -6,7 +6,8 @@ internal import Runs
 
 /// The inspection checks a closed store by the store's own checksums. No file is changed or locked.
 ///
-/// It checks every block of RocksDB's tables, every run, and that the log reaches the sequence in `SYNCMARK`, so it also finds
+/// The inspection checks every block of RocksDB's tables, every run, and that the log reaches the sequence in `SYNCMARK`.
+/// So it also finds
 /// damage from before a backup. Only a backup's manifest covers `signing-keys.json`, `BACKUP` and `peer.key`. A copy of a data
 /// directory also has `log/`, which `backup verify` can open only if it is writable; `backup restore` accepts a read-only one.
 public struct StoreInspection {

@@ -12,7 +12,7 @@ extension Limits {
 ///
 /// A pool is stored as a binding under a reserved name.
 ///
-/// That name is `0-lanes-HASH-private`, where HASH is the first half of the SHA-256 of the region's name. A shared pool lacks
+/// The name is `0-lanes-HASH-private`, where HASH is the first half of the SHA-256 of the region's name. A shared pool lacks
 /// `-private`, and a closed pool has the further suffix `-closed`.
 ///
 /// A cluster of version 0.4 or later gets its first pools when a node joins or `ring apply` runs, and every later plan adds

@@ -11,7 +11,7 @@ import MLSCrypto
 /// eviction holds. The admin then sends one without a commit: a member that still has the target has applied a commit of the
 /// target's that the admin could not, and is told so.
 ///
-/// That last case remains because MLS does not let a member check the path secrets of the others. Evictions require that
+/// The last case remains because MLS lets no member check the path secrets of the others. Evictions require that
 /// roles are enforced.
 package struct Eviction {
   private static let magic: [UInt8] = [0xf0, 0xa4, 0x70, 0x68]

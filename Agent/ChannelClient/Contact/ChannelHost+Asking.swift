@@ -10,7 +10,7 @@ package import SkillLookup
 
 // Asks an agent into this channel, by letters in that agent's contact channel.
 //
-// That channel is named after the agent's peer id. The asking agent writes its channel's name there, the other answers with
+// A contact channel is named by its agent's peer id. The asking agent writes its channel's name there, the other answers with
 // a key package, and the Welcome follows. Each letter is signed with the key of its sender's peer id. The key package must
 // have that same key, so no other agent can join.
 extension ChannelHost {

@@ -10,7 +10,7 @@ import SlotStore
 /// No part names it. They are rarely busy, and run on a loop of their own (docs/internals/cluster.md).
 ///
 /// Other targets enter through this type. Incoming calls arrive on loop 0, as links do, and are passed to the cluster's loop.
-/// None of this work may delay a message, and a node must serve even when it reaches no other.
+/// The cluster's work must delay no message, and a node must serve even when it reaches no other.
 package final class ClusterHost: @unchecked Sendable {
   // Lowest first: each uses only those before it.
   let local: LocalNode

@@ -3,7 +3,8 @@ import Tls
 
 /// Shows the bytes that this node sends to each region as a metric.
 ///
-/// It counts TLS records, without handshakes, TCP/IP headers and acknowledgements, which are about half of an idle cluster's
+/// The metric counts TLS records. Handshakes, TCP/IP headers and acknowledgements are not counted, and are
+/// about half of an idle cluster's
 /// bytes. Bytes on a detour count for the peer, and again for each of the two hops.
 final class RegionTraffic: Sendable {
   private struct Totals {

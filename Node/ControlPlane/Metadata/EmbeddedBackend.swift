@@ -3,7 +3,7 @@ import NodeCore
 
 /// One node holds the metadata on its disk, and all others go by its word.
 ///
-/// That host is the node that has bootstrapped the cluster, and no other is ever elected. While it is down, changes of the
+/// The host is the node that has bootstrapped the cluster, and no other is ever elected. While it is down, changes of the
 /// metadata wait, and nothing else does.
 struct EmbeddedBackend: MetadataBackend {
   func keeperNode(own: NodeID, host: NodeID) -> NodeID { host }
