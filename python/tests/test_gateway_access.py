@@ -14,7 +14,7 @@ import jwt
 import pytest
 from harness.certificates import certificates
 from harness.issuer import NEW_KEY, Issuer
-from posthouse.integrations._gateway.access import guard, issuer_keys, tokens_file
+from posthouse.integrations._gateway.access import guard, issuer_keys, resource_server, tokens_file
 from posthouse.integrations._gateway.access.budgets import Budgets
 from posthouse.integrations._gateway.access.options import AccessOptions
 from posthouse.integrations._gateway.access.resource_server import is_entra_id
@@ -51,7 +51,8 @@ def issuer():
 
 
 @pytest.fixture
-def entra():
+def entra(monkeypatch):
+    monkeypatch.setattr(resource_server, "ENTRA_DOMAINS", ("127.0.0.1",))
     with Issuer("/tenant/v2.0") as issuer:
         yield issuer
 
@@ -373,7 +374,12 @@ async def test_a_short_name_is_another_scope_at_any_other_issuer(issuer, scope):
     ("url", "expected"),
     [
         ("https://login.microsoftonline.com/6e74172b/v2.0", True),
-        ("https://login.example/6e74172b/v2.0/", True),
+        ("https://login.microsoftonline.us/6e74172b/v2.0", True),
+        ("https://6e74172b.ciamlogin.com/6e74172b/v2.0", True),
+        ("https://acme.b2clogin.com/6e74172b/v2.0/", True),
+        ("https://login.example/6e74172b/v2.0/", False),
+        ("https://notciamlogin.com/6e74172b/v2.0", False),
+        ("https://login.example/login.microsoftonline.com/v2.0", False),
         ("https://sts.windows.net/6e74172b/", True),
         ("https://sts.windows.net.example/6e74172b/", False),
         ("https://id.example/realms/acme-v2.0", False),

@@ -74,8 +74,8 @@ class AccessOptions:
         text = "accept this audience for the whole gateway, besides the public URL; can be repeated"
         add("--oidc-audience", type=word, action="append", default=[], metavar="AUDIENCE", help=text)
         text = (
-            "advertise and require this scope, such as call, or RESOURCE/call for Entra ID (an issuer that is at "
-            "sts.windows.net or ends in /v2.0); can be repeated"
+            "advertise and require this scope, such as call, or RESOURCE/call for Entra ID (an issuer at one of "
+            "Microsoft's own domains); can be repeated"
         )
         add("--oidc-scope", type=_scopes, action="extend", default=[], metavar="SCOPE", help=text)
         text = "trust only these CAs, in PEM, for the issuer's certificate"

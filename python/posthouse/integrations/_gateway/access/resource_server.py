@@ -23,7 +23,7 @@ import json
 import time
 from collections.abc import Sequence
 from typing import Any, NamedTuple
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlsplit
 
 import jwt
 
@@ -40,6 +40,16 @@ SKEW_SECONDS = 60
 CACHED_TOKENS = 10_000
 # Other types, such as logout+jwt, are signed by the same keys for other purposes.
 TYPES = ("jwt", "at+jwt", "jose")
+# The issuers of Entra ID in the global cloud, the US government's and China's, and those of External ID and B2C.
+ENTRA_DOMAINS = (
+    "login.microsoftonline.com",
+    "sts.windows.net",
+    "login.microsoftonline.us",
+    "login.partner.microsoftonline.cn",
+    "sts.chinacloudapi.cn",
+    "ciamlogin.com",
+    "b2clogin.com",
+)
 
 
 class _Verified(NamedTuple):
@@ -79,8 +89,9 @@ def _covers(resource: str, path: str) -> bool:
 
 
 def is_entra_id(issuer: str) -> bool:
-    """Entra ID's tokens of version 1.0 come from one host. Those of 2.0 come from many, whose URLs end alike."""
-    return issuer.startswith("https://sts.windows.net/") or issuer.removesuffix("/").endswith("/v2.0")
+    """Only the host counts, as other issuers have paths like those of Entra ID."""
+    host = urlsplit(issuer).hostname or ""
+    return any(host == domain or host.endswith(f".{domain}") for domain in ENTRA_DOMAINS)
 
 
 class ResourceServer:
