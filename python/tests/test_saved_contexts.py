@@ -491,6 +491,18 @@ def test_a_shared_item_is_not_taken_for_another_with_the_same_texts(asks, choose
         Attempt(lambda: Item(rows), stored)
 
 
+def test_a_shared_item_is_not_taken_for_its_replacement():
+    rows = [{"currency": "EUR", "number": 1}]
+    first = Attempt(lambda: Item(rows))
+    first.context.b = rows[0]
+    stored = first.store()
+    rows.append({"currency": "EUR", "number": 2})
+    assert Attempt(lambda: Item(rows), stored).context.b is rows[0]
+    rows.reverse()
+    with pytest.raises(RunLost, match="shared item"):
+        Attempt(lambda: Item(rows), stored)
+
+
 def test_an_unchanged_list_of_shared_items_that_change_outlasts_a_crash():
     rows = [{"state": "new"}, {"state": "new"}]
     first = Attempt(lambda: Item(list(rows)))

@@ -1,7 +1,9 @@
 """Recognises an item of a shared list in a later attempt, when its position may have another item.
 
-An item's mark is a digest of its name, if no other item of the list has that name, or else of its whole content.
-The name is the field ``id``, or else all its texts, times and the like. So its stock or its price may change.
+An item's mark has a digest of its whole content, and one of its name if no other item of the list has that name.
+The name is the field ``id``, or else all its texts, times and the like. So its stock or its price may change, as long
+as its name stays unique. Without an ``id``, such a change cannot be told from the item's removal in favour of one with
+the same texts.
 """
 
 from __future__ import annotations
@@ -42,17 +44,36 @@ class Marker:
         if item not in self._marks:
             name = _name(self._inspector, item.value)
             is_unique = self._names[holder][name] == 1
-            self._marks[item] = name if name and is_unique else _content(self._inspector, item.value)
+            content = _content(self._inspector, item.value)
+            self._marks[item] = f"{content} {name}" if name and is_unique else content
         return self._marks[item]
 
 
-def find_marked(inspector: Inspector, context: Value, path: Path, marks: list[str | None]) -> Value:
-    """The object at the end of the path, or ``ABSENT``."""
-    steps = inspector.follow(context, path)
-    for item, mark in zip(steps[1:], marks, strict=True):
-        if mark and item is not ABSENT and mark != _name(inspector, item) and mark != _content(inspector, item):
-            raise LookupError("a field refers to a shared item that has changed or moved")
-    return steps[-1]
+class Finder:
+    """Finds marked items in a context that does not change meanwhile."""
+
+    def __init__(self, inspector: Inspector, context: Value) -> None:
+        self._inspector = inspector
+        self._context = context
+        # By the path of a list: how many of its items have each name.
+        self._names: dict[Path, collections.Counter[str | None]] = {}
+
+    def find(self, path: Path, marks: list[str | None]) -> Value:
+        """The object at the end of the path, or ``ABSENT``."""
+        steps = self._inspector.follow(self._context, path)
+        for depth, (item, mark) in enumerate(zip(steps[1:], marks, strict=True)):
+            if not mark or item is ABSENT or _content(self._inspector, item) in mark.split():
+                continue
+            name = _name(self._inspector, item)
+            if name not in mark.split() or self._count_names(path[:depth], steps[depth])[name] > 1:
+                raise LookupError("a field refers to a shared item that has changed or moved")
+        return steps[-1]
+
+    def _count_names(self, path: Path, holder: Value) -> collections.Counter[str | None]:
+        if path not in self._names:
+            items = (self._inspector.fields(holder) or {}).values()
+            self._names[path] = collections.Counter(_name(self._inspector, one) for one in items)
+        return self._names[path]
 
 
 def _name(inspector: Inspector, value: Value) -> str | None:

@@ -19,7 +19,7 @@ import pydantic
 
 from ..._calls.payload import Value
 from . import context_values
-from .context_marks import Marker, find_marked
+from .context_marks import Finder, Marker
 from .context_parts import (
     ABSENT,
     LARGE_FIELDS,
@@ -141,7 +141,8 @@ class Writer:
 class Reader:
     inspector: Inspector
     context: Value
-    twin: Value
+    # It finds the shared objects.
+    finder: Finder
     stored_objects: list[Value]
     is_shared: Callable[[Path], bool]
     # By number: the objects that are built so far.
@@ -165,7 +166,7 @@ class Reader:
         if number not in self.objects:
             stored = self.stored_objects[number]
             if "origin" in stored and self.is_shared(origin := self.load(stored["origin"])):
-                found = find_marked(self.inspector, self.twin, origin, stored["marks"])
+                found = self.finder.find(origin, stored["marks"])
                 if found is not ABSENT:
                     return found
             if "type" not in stored:

@@ -14,7 +14,7 @@ from typing import Any
 from ..._calls.payload import Value
 from ...call import Call
 from .context_changes import describe_changes
-from .context_marks import Marker
+from .context_marks import Finder, Marker
 from .context_objects import Reader
 from .context_parts import ABSENT, LARGE_FIELDS, Inspector, Part, Path, fill, set_field
 from .served_run import RunLost, ServedRun
@@ -92,7 +92,8 @@ class SavedContext:
 
     def _restore(self, record: list[dict[str, Value]]) -> None:
         is_shared = self._sharing_test()
-        reader = Reader(self._inspector, self._context, self._twin, record[-1].get("objects", []), is_shared)
+        finder = Finder(self._inspector, self._twin)
+        reader = Reader(self._inspector, self._context, finder, record[-1].get("objects", []), is_shared)
         try:
             for change in record:
                 if "objects" in change:
