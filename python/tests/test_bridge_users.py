@@ -76,6 +76,51 @@ async def test_only_the_asked_session_answers_a_task():
     assert result["content"][0]["text"] == "decline"
 
 
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+async def test_the_cursor_of_a_list_names_no_task_of_another_user(monkeypatch):
+    mcp = pytest.importorskip("mcp")
+    from posthouse.integrations._mcp_bridge import backend, messages
+
+    server = mcp.server.Server("shop")
+    if not hasattr(server, "experimental"):
+        pytest.skip("only version 1 of the SDK has tasks")
+    from mcp.shared.experimental.tasks.in_memory_task_store import InMemoryTaskStore
+
+    store = InMemoryTaskStore(page_size=1)
+    server.experimental.enable_tasks(store)
+
+    @server.call_tool(validate_input=False)
+    async def as_task(name, _):
+        return mcp.types.CreateTaskResult(task=await store.create_task(mcp.types.TaskMetadata(), name))
+
+    @server.experimental.list_tasks()
+    async def list_tasks(request: mcp.types.ListTasksRequest):
+        tasks, cursor = await store.list_tasks(request.params and request.params.cursor)
+        return mcp.types.ListTasksResult(tasks=tasks, nextCursor=cursor)
+
+    # These calls have no lease, at which a server's error could be counted.
+    monkeypatch.setattr(backend, "count_as_failed", mock.Mock())
+    bridge = backend.McpBackend(server)
+    client = {"capabilities": {}, "clientInfo": {"name": "test", "version": "1"}}
+    greeting = messages.own_request("initialize", protocolVersion="2025-11-25", **client)
+
+    async def ask(user, method, **params):
+        request = request_of(user, request=messages.own_request(method, **params), initialize=greeting)
+        return [part async for part in bridge.answer(request)][-1]
+
+    async with asyncio.timeout(SOON):
+        for user, task in (("ann", "of-ann-1"), ("bob", "of-bob-1"), ("ann", "of-ann-2"), ("bob", "of-bob-2")):
+            await ask(user, "tools/call", name=task, task={})
+        pages = [(await ask("bob", "tasks/list"))["result"]]
+        while cursor := pages[-1].get("nextCursor"):
+            pages.append((await ask("bob", "tasks/list", cursor=cursor))["result"])
+        refused = [await ask("ann", "tasks/list", cursor=one) for one in (pages[0]["nextCursor"], "of-bob-1")]
+    await bridge.stop()
+    assert [task["taskId"] for page in pages for task in page["tasks"]] == ["of-bob-1", "of-bob-2"]
+    assert "of-ann" not in str(pages)
+    assert all("error" in response for response in refused)
+
+
 async def test_a_task_that_the_store_hides_is_no_reference():
     isolation = pytest.importorskip("posthouse.integrations._a2a_bridge.isolation")
     caller = request_of("bob").call.caller

@@ -14,7 +14,7 @@ from ..._calls.listing import Profile
 from ..._calls.worker import current_lease
 from ...call import Call
 from .._bridge.server import Backend, Kind, Request
-from .._bridge.tables import RecentNames
+from .._bridge.tables import Recent, RecentNames
 from .._bridge.wire import Json, OutcomeUnknown, state_name
 from .._commands import PROTOCOL_TAG
 from . import messages
@@ -45,6 +45,8 @@ class _States:
         self._owned = RecentNames(STATES)
         # Until when each unfinished one is expected, the earliest first.
         self._expected: OrderedDict[str, float] = OrderedDict()
+        # The server's cursors of `tasks/list`, by the user and the random text that the user has got in their place.
+        self._cursors: Recent[str] = Recent()
 
     def are_here(self, names: list[str]) -> bool:
         return all(self._known.has(name) for name in names)
@@ -74,7 +76,17 @@ class _States:
             params["taskId"] = visible(params["taskId"])
         elif asked["method"] == messages.LISTEN and isinstance(wanted.get("taskIds"), list):
             wanted["taskIds"] = [visible(task_id) for task_id in wanted["taskIds"]]
+        if asked["method"] == "tasks/list" and params.get("cursor"):
+            cursor = self._cursors.get(state_name(request.owner, str(params["cursor"])))
+            params["cursor"] = cursor or secrets.token_hex(16)
         return asked
+
+    def hide_cursor(self, result: Json, request: Request) -> None:
+        """A server's cursor can be the id of any user's task, so a user gets a random text in its place."""
+        if request.call.caller.user and result.get("nextCursor"):
+            substitute = secrets.token_hex(16)
+            self._cursors.put(state_name(request.owner, substitute), result["nextCursor"])
+            result["nextCursor"] = substitute
 
     def is_any_expected(self) -> bool:
         return next(reversed(self._expected.values()), 0) > time.monotonic()
@@ -259,6 +271,7 @@ class McpBackend(Backend):
     def _hide_foreign_tasks(self, result: Json, request: Request) -> None:
         if tasks := result.get("tasks"):
             result["tasks"] = [task for task in tasks if not self._states.hides_task(task["taskId"], request)]
+        self._states.hide_cursor(result, request)
 
 
 def _pass_message(connection: Connection, request: Request) -> None:

@@ -15,8 +15,8 @@ cancels a request. If the worker drains or is gone, requests and subscriptions m
 
 Another user's session gives 404, and another user's task gives the server's error for an unknown task. A user
 reaches a task only at the worker that has begun it, even if the servers share a store. That worker remembers the
-owners of 50,000 tasks and questions, and at most 5,000 of one user. The server's cursor of ``tasks/list`` passes
-unchanged, and can show the id of another user's task.
+owners of 50,000 tasks and questions, and at most 5,000 of one user. A cursor of ``tasks/list`` is valid only for
+its user, and only at the worker that has issued it.
 
 ``initialize``, ``server/discover``, notifications and responses have the deadline ``--wait``, and other requests
 ``--timeout``. A failed call gives the errors of ``mcp_skill.connect``. If a request may have run before its session
