@@ -260,6 +260,18 @@ def user_questions(case):
     case.same("the answer reaches the user's server", job.result(SOON), "a: old")
 
 
+def user_sessions(case):
+    stage = Stage(case)
+    stage.worker()
+    first, second = stage.caller.session(), stage.caller.session()
+    for session in (first, second):
+        stage.server_of("ann", session)
+    error = raised(first.call, "user-sessions-read", {"do": "exit"}, user="ann")
+    case.same("a session hears that its user's server is gone", error.type, "StateLost")
+    error = raised(stage.server_of, "ann", second)
+    case.same("the user's other session hears of the loss", error and error.type, "StateLost")
+
+
 def user_losses(case):
     stage = Stage(case)
     stage.command.append("stateless")
@@ -325,5 +337,5 @@ def mistakes(case):
 
 if __name__ == "__main__":
     CASES = [busy, exits, hangs, replicas, git, answers, stateless, changes, revoked, mistakes]
-    CASES += [users, consent, user_limit, user_questions, user_losses]
+    CASES += [users, consent, user_limit, user_questions, user_losses, user_sessions]
     sys.exit(run_cases("mcp-worker", ARGUMENTS, CASES, lanes=4))
