@@ -57,6 +57,11 @@ def calls(source: str):
         yield found
 
 
+def joined(literals: str) -> str:
+    """The text of a string literal, or of several that are joined with `+`."""
+    return re.sub(r'"\s*\+\s*"', "", literals).strip('"')
+
+
 def limits() -> dict[str, int]:
     source = "".join(path.read_text() for path in sorted((ROOT / "Base/Base").glob("Limits*.swift")))
     found = {}
@@ -105,7 +110,8 @@ def page() -> str:
     bounds = limits()
     rows = []
     for name, kind, standard, text, *rest in calls(source):
-        name, text = name.strip('"'), text.strip('"').replace("|", "\\|")
+        name = name.strip('"')
+        text = joined(text).replace("|", "\\|")
         flag = next((part.split('"')[1] for part in rest if part.startswith("flag:")), "")
         rows.append(f"| `{name}` | {values_of(kind, bounds)} | {default_of(standard, bounds)} "
                     f"| `POSTHOUSE_{name.replace('.', '_').upper()}` | {f'`{flag}`' if flag else ''} "
