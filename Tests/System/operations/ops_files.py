@@ -29,8 +29,8 @@ HEAD = """# Metrics
 
 <!-- Made from what nodes say by Tests/System/operations/ops_files.py --write. Do not edit. -->
 
-`GET /metrics` of the HTTP API, in Prometheus' text format: of a node alone, with a registry, and in a cluster. Who may ask:
-[operating](../operating/access.md#who-is-an-operator). Alerts: [rules.yml](../../ops/prometheus/rules.yml).
+`GET /metrics` of the HTTP API, in Prometheus' text format: of a node alone, with a registry and a libp2p relay, and in a
+cluster. Who may ask: [operating](../operating/access.md#who-is-an-operator). Alerts: [rules.yml](../../ops/prometheus/rules.yml).
 
 | metric | type | labels | what it says |
 |---|---|---|---|
@@ -90,7 +90,7 @@ def configurations(report: Report, programs: str) -> None:
 
 
 def one_node(report: Report, programs: str) -> dict:
-    with Node(programs, extra=["--registry", "127.0.0.1:0"]) as node:
+    with Node(programs, extra=["--registry", "127.0.0.1:0", "--p2p", "127.0.0.1:0"]) as node:
         node.create_tenant("acme")
         found = json.loads(node.posthouse("check", "-o", "json").stdout)
         report.check("check: a node of its own is well", all(row["result"] != "bad" for row in found)
