@@ -84,6 +84,17 @@ public struct TokenEngine {
     if case .putPolicy = inFlight[ticket]?.change.mutations.first { true } else { false }
   }
 
+  /// Whether the write with this ticket is a sign-in that stores nothing but its counts.
+  public func onlyCountsToken(_ ticket: UInt64) -> Bool {
+    guard let change = inFlight[ticket]?.change, case .token? = change.reply else { return false }
+    return change.mutations.allSatisfy {
+      switch $0 {
+      case .putTokens, .putLive: true
+      default: false
+      }
+    }
+  }
+
   /// The write with this ticket was refused and nothing of it stands.
   public mutating func receiveWriteFailed(
     _ ticket: UInt64, _ fault: Fault, at now: Now, into effects: inout [TokenEffect]

@@ -41,6 +41,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   private var unconfirmed: [UInt16: Int] = [:]
   /// Replies that wait for a quorum, by token.
   private var held: [UInt64: Result<TokenReply, Fault>] = [:]
+  private var leases = SignInLeases()
   /// The log position of the last write of accounts.
   private(set) var lastWrite: UInt64 = 0
   private var nextToken: UInt64 = 1
@@ -333,13 +334,14 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .write(let ticket, let set):
       // Keys are shown once and invites leave the house: they must survive a power cut.
       let isUrgent: Bool = set.bytes.count <= Self.smallWriteBytes || engine.writesPolicy(ticket)
+      let signedIn: Instant? = engine.onlyCountsToken(ticket) ? loop.now.monotonic : nil
       node.store.submit(set, synced: true, finishesWork: isUrgent) { [self] result in
         loop.post { [self] in
           switch result {
           case .success(let position):
             engine.receiveWritten(ticket, at: loop.now, into: &effects)
             lastWrite = position
-            holdReplies(for: set)
+            holdReplies(for: set, signedIn: signedIn)
             skillExporter?.receiveChange()
           case .failure(let fault):
             engine.receiveWriteFailed(ticket, fault, at: loop.now, into: &effects)
@@ -383,15 +385,19 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   }
 
   /// Holds the replies among the effects until a quorum of copies has the write. The change itself takes effect at once, so
-  /// that a key can be revoked while followers are down.
-  private func holdReplies(for set: WriteSet) {
+  /// that a key can be revoked while followers are down. `signedIn` is the start of a write that only counts a token.
+  private func holdReplies(for set: WriteSet, signedIn: Instant?) {
     guard let quorum = node.awaitedQuorum else { return }
+    let slots = SlotRows.slots(of: set)
+    if signedIn == nil { leases.receiveChange(in: slots, at: lastWrite) }
     var replies: [UInt64: Result<TokenReply, Fault>] = [:]
     for case .reply(let token, .success(let reply)) in effects where !isReplay(token) {
       replies[token] = .success(reply)
     }
     if replies.isEmpty { return }
-    hold(replies, SlotRows.slots(of: set), quorum, doubt: "the change is made on one node only")
+    // The loop's time is as old as its turn, which may have stalled.
+    if leases.hold(in: slots, at: node.clock.read().monotonic) { replies = [:] }
+    hold(replies, slots, quorum, signedIn: signedIn, doubt: "the change is made on one node only")
   }
 
   /// Whether the request repeats, after a possible loss, a change that other nodes have already.
@@ -404,18 +410,22 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   }
 
   /// Gives the replies once a quorum of each slot's copies has all writes so far and `barrier`, or else a fault that
-  /// begins with `doubt`.
+  /// begins with `doubt`. The quorum of a sign-in renews the slots' leases.
   private func hold(
     _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ quorum: any QuorumWaiter,
-    after barrier: WriteSet? = nil, doubt: String
+    after barrier: WriteSet? = nil, signedIn: Instant? = nil, doubt: String
   ) {
     let tokens = replies.keys.sorted()
+    let written = lastWrite
     held.merge(replies) { $1 }
     for slot in slots { unconfirmed[slot, default: 0] += 1 }
     let release: @Sendable (Fault?) -> Void = { [self] fault in
       loop.post { [self] in
         for slot in slots {
           unconfirmed[slot] = unconfirmed[slot].flatMap { $0 > 1 ? $0 - 1 : nil }
+        }
+        if fault == nil, let signedIn {
+          leases.receiveQuorum(in: slots, at: written, began: signedIn)
         }
         let failure = fault.map { Fault($0.code, "\(doubt): \($0.detail)") }
         for token in tokens {
@@ -424,7 +434,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
         }
       }
     }
-    guard let barrier else { return quorum.confirm(slots, at: lastWrite, release) }
+    guard let barrier else { return quorum.confirm(slots, at: written, release) }
     node.store.submit(barrier, synced: true, finishesWork: true) { result in
       switch result {
       case .success(let position): quorum.confirm(slots, at: position, release)

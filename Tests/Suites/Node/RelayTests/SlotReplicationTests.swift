@@ -188,6 +188,25 @@ struct SlotReplicationTests {
     #expect(#expect(throws: Fault.self) { try cluster.admin(0, revocation) }?.code == .unavailable)
   }
 
+  @Test("must have answered lately for an owner to sign a token")
+  func signIns() throws {
+    let cluster = try TestCluster.moving(copies: true)
+    let (_, key) = try tenant(cluster, at: 0)
+    func signIn() -> Result<TokenReply, Fault> {
+      cluster.ask(0, .bearer(key, peer: "10.0.0.9"), .issueToken(ttlSeconds: nil, scope: nil))
+    }
+    let clock = cluster.nodes[0].context.clock
+    // The first sign-in also stores the key's time of use.
+    _ = try signIn().get()
+    let leaseEnds = clock.read().monotonic + SignInLeases.term
+    _ = try signIn().get()
+    for place in [1, 2] { cluster.stop(place) }
+    let stopped = clock.read().monotonic
+    if stopped + .seconds(1) < leaseEnds { #expect(signIn().fault == nil) }
+    try awaitThat { clock.read().monotonic > stopped + SignInLeases.term }
+    #expect(signIn().fault?.code == .unavailable)
+  }
+
   @Test("must have a revocation before its repetition is answered")
   func repeated() throws {
     let cluster = try TestCluster.moving(copies: true)
