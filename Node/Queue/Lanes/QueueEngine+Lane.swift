@@ -45,7 +45,7 @@ extension QueueEngine {
     if before.following.isWaiting || hasTurned || table.config != before.config {
       announceConfig(at: now)
     }
-    guard hasTurned else { return }
+    guard hasTurned || table.config.needsOneQueue != before.config.needsOneQueue else { return }
     check(table.calls.all.sorted(), for: .closedLane, at: now)
   }
 
@@ -90,11 +90,12 @@ extension QueueEngine {
   func returnIfClosed(_ call: Call, at now: Now) {
     let isResendable: Bool =
       call.row.state == .waiting && call.input.cost <= Limits.laneResendableBytes
-    // A saved state does not move with its call. A caller recalls calls only from a lane without workers.
-    let isUnwanted: Bool =
-      intake == .draining && !call.row.hasState
-      || isLane && callerLeases[call.row.caller]?.recalls == true
-    guard isClosedLane || isUnwanted && isResendable, call.row.caller != 0,
+    // A saved state does not move with its call. But a lane cannot count a start against the skill's limits.
+    let staysWithState: Bool = call.row.hasState && !table.config.needsOneQueue
+    let isClosing: Bool = !staysWithState && (isClosedLane || intake == .draining && isResendable)
+    // A caller recalls calls only from a lane without workers.
+    let isRecalled: Bool = isLane && callerLeases[call.row.caller]?.recalls == true && isResendable
+    guard isClosing || isRecalled, call.row.caller != 0,
       call.row.state == .waiting || call.row.state == .uploading
     else { return }
     fail(call, LaneIntake.refusal.code, LaneIntake.refusal.reason, at: now)

@@ -15,8 +15,9 @@ import Rights
 // disk, a state may exceed the request and the earlier state by 4 KiB, and a larger one makes its call a dead letter. An
 // answer of up to 4 KiB is always stored.
 //
-// A lane stores states, and takes no questions. A state does not move with its call, so a draining lane keeps such a call.
-// If the lane is closed or lost, or the caller recalls the call, the call begins again in the main queue without its state.
+// A lane stores states, and takes no questions. A state does not move with its call, so a closed or draining lane keeps such
+// a call. If the lane is lost, the skill gets a `rate` or `max_running`, or the caller recalls the call, the call begins again
+// in the main queue without its state.
 extension QueueEngine {
   // MARK: workers
 

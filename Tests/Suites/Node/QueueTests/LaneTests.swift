@@ -134,17 +134,49 @@ import Testing
     #expect(rig.closed == [3: .badRequest, 4: .badRequest])
   }
 
-  @Test("keeps the last turn of a call that it returns")
-  func returnedTurn() throws {
+  /// A lane whose worker runs call 1, and has saved a state that asks for a last turn.
+  private static func laneWithState() -> Rig {
     var rig = Rig.lane()
     rig.openWorker(2, revision: 6)
     rig.call(1)
     var state = QueuePiece(data: [20], role: .stateEnd)
     state.asksLastTurn = true
     rig.answer { $0.piece = state }
+    return rig
+  }
+
+  @Test("keeps a call with a state, and its last turn, once it is closed")
+  func savedState() {
+    var rig: Rig = Self.laneWithState()
     rig.answerAsMain { $0.lanesClosed = true }
     rig.answer(.retry)
+    rig.pass(milliseconds: 1_000)
+    #expect(rig.attempts == [1, 2] && rig.endings(1).isEmpty)
+    #expect(rig.leases.last?.response.piece?.data == [20])
+    rig.send(1, QueueRequest(kind: .cancel, id: Rig.id(1)))
+    rig.pass(milliseconds: 1_000)
+    #expect(rig.leases.last?.response.lastTurn.isEmpty == false)
+  }
+
+  @Test("keeps a call's state when the skill gets a limit")
+  func savedStateUnderLimit() {
+    var rig: Rig = Self.laneWithState()
+    rig.answerAsMain { $0.config?.maxRunning = 1 }
+    rig.answer(.retry)
     #expect(rig.engine.hasOpenCalls)
+  }
+
+  @Test("does not start a kept call under a limit that comes after it has closed")
+  func laterLimit() {
+    var rig: Rig = Self.laneWithState()
+    rig.answerAsMain {
+      $0.lanesClosed = true
+      $0.config?.paused = true
+    }
+    rig.answer(.retry)
+    rig.answerAsMain { $0.config?.maxRunning = 1 }
+    rig.pass(milliseconds: 1_000)
+    #expect(rig.attempts == [1] && rig.endings(1) == ["lane_closed"])
   }
 
   @Test("returns the calls that no worker holds once it is closed")
