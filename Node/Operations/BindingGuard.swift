@@ -2,7 +2,8 @@ import AdminMessages
 import Codec
 import NodeCore
 
-/// Refuses to bind a tenant whose lanes have dead letters. A binding erases the lanes, and a request is sealed to its lane.
+/// Refuses to bind a tenant whose lanes have dead letters. A request is sealed to its lane, so they would stay outside the
+/// tenant's region. A node of 0.4.0 would erase them.
 struct BindingGuard: Sendable {
   typealias Verdict = @Sendable (_ refusal: Fault?) -> Void
 
@@ -34,7 +35,7 @@ struct BindingGuard: Sendable {
     if let skill = page.queues.first(where: { $0.lanes.contains { $0.dead > 0 } })?.name {
       return Fault(
         .conflict,
-        "a binding would erase the dead letters in the lanes of \(skill): "
+        "a binding cannot move the dead letters in the lanes of \(skill): "
           + "first run posthouse queue retry \(skill), or posthouse queue purge \(skill)")
     }
     return page.missing.first.map {

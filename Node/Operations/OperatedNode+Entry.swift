@@ -31,7 +31,7 @@ extension OperatedNode {
 
 extension ClusterHost {
   /// This node, and the peers that it hears.
-  fileprivate var heardNodes: Set<NodeID> {
+  var heardNodes: Set<NodeID> {
     Set(standing.value.nodes.filter { !$0.value.forgotten }.keys).subtracting(links.silentPeers)
   }
 }

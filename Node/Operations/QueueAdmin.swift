@@ -146,11 +146,14 @@ struct QueueAdmin: Sendable {
     }
   }
 
-  /// The lanes that the skill may have. Those of a bound tenant erase themselves, and it must not depend on other regions.
+  /// The lanes that the skill may have. A bound tenant's lanes can still hold dead letters. That tenant must not depend on
+  /// other regions, so its lanes on silent nodes are left out.
   func lanes(of skill: QueueName) -> [QueueName] {
-    let regions = node.regions.value
-    return regions[skill.tenant]?.isBound == true
-      ? [] : regions.laneNames.compactMap(skill.inLane)
+    let regions: RingRegions = node.regions.value
+    let all: [QueueName] = regions.laneNames.compactMap(skill.inLane)
+    guard regions[skill.tenant]?.isBound == true, let cluster = node.cluster else { return all }
+    let heard: Set<NodeID> = cluster.heardNodes
+    return all.filter { heard.contains(cluster.map.value.owner(of: log(of: $0).slot)) }
   }
 
   // MARK: one queue or lane of this node

@@ -50,33 +50,24 @@ final class HostedLane {
     return isShort || shard.ownRegion != name.region ? .diverting : .open
   }
 
-  /// Erases a lane that has drained. Returns whether dead letters keep it instead, which they do unless the tenant's data must
-  /// leave the region.
+  /// Erases a lane that has drained. Returns whether dead letters keep it instead.
   func finishDrain(at host: QueueHost) -> Bool {
     let facts: QueueFacts = queue.engine.facts(at: now)
-    let isBound: Bool = shard.regions[name.tenant]?.isBound == true
     let hasClients: Bool = !queue.clients.isEmpty
     // A caller may read a long result slowly.
     if queue.engine.hasReaders { drain?.noteUse(at: now.monotonic) }
-    guard drain?.isOver(facts, hasClients: hasClients, isBound: isBound, at: now.monotonic) == true
-    else { return false }
-    if facts.dead > 0, !isBound {
+    switch drain?.step(facts, hasClients: hasClients, at: now.monotonic) ?? .serve {
+    case .serve: return false
+    case .keepDeadLetters:
       for id in queue.clients.keys.sorted() {
         host.loaded.end(id, .noLane(name))
         queue.receive(.detach(id), from: id)
       }
       return true
+    case .erase:
+      host.erase(queue, .noLane(name))
+      return false
     }
-    if facts.dead + facts.running > 0 {
-      shard.node.log.warn(
-        "erasing a lane with calls, as its tenant is bound to a region",
-        [
-          "lane": .of(name.description), "running": .of(facts.running),
-          "dead_letters": .of(facts.dead),
-        ])
-    }
-    host.erase(queue, .noLane(name))
-    return false
   }
 
   /// Gives the engine the round trips that membership publishes each second. Requests cause this, so an idle lane needs no timer.

@@ -129,6 +129,6 @@ final class QueueAudit {
     let isBlocked: Bool = route == .nobody || route == .held || shard.isSuspendedHere(record)
     // A queue that has failed keeps its pause, unless its tenant may just have been resumed.
     let isPausing: Bool = record.timer != .distantFuture && !(changes.tenants && route == .here)
-    if !isPausing, !isBlocked || record.name.lane != nil { host.loader.loadInBackground(record) }
+    if !isPausing, !isBlocked { host.loader.loadInBackground(record) }
   }
 }

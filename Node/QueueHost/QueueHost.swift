@@ -110,7 +110,7 @@ package final class QueueHost: ShardQueues, @unchecked Sendable {
   }
 
   /// After a failure of the deletion, the queue is loaded again and decides anew.
-  func deleteLog(of record: QueueRecord) {
+  private func deleteLog(of record: QueueRecord) {
     table.withdraw(record, isGone: true)
     retryLater(record)
     shard.delete(shard.log(of: record.name)) { [self] fault in

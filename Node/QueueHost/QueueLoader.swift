@@ -196,9 +196,5 @@ final class QueueLoader {
       return
     }
     host.invalidate(record)
-    // A suspended tenant's lane is never loaded, and has no clients to drain.
-    let isForbidden: Bool =
-      record.name.lane != nil && shard.regions[record.name.tenant]?.isBound == true
-    if isForbidden, shard.isSuspendedHere(record) { host.deleteLog(of: record) }
   }
 }

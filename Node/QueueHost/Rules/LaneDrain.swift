@@ -1,31 +1,30 @@
 import NodeCore
 import Queue
 
-/// Decides when a lane that the ring no longer allows has finished with its clients.
+/// Decides what becomes of a lane that the ring no longer allows. Whatever the reason, the lane is erased only when it has
+/// no open calls and no dead letters.
 struct LaneDrain {
-  /// The time that running calls get once their tenant is bound to a region. Otherwise they may run to their end.
-  private static let boundTimeout = Interval.seconds(60)
+  enum Step {
+    case serve
+    /// The clients are dismissed. The lane stays until its dead letters are retried, purged or expired.
+    case keepDeadLetters
+    case erase
+  }
+
   /// The time that callers get to fetch results, and answers to requests that were on their way.
   private static let linger = Interval.milliseconds(Int64(Limits.queueCallerLeaseMilliseconds))
 
   private var openAt: Instant
-  private var unboundAt: Instant
 
-  init(at now: Instant) {
-    openAt = now
-    unboundAt = now
-  }
+  init(at now: Instant) { openAt = now }
 
   mutating func noteUse(at now: Instant) { openAt = now }
 
   /// Called at each tick.
-  mutating func isOver(_ facts: QueueFacts, hasClients: Bool, isBound: Bool, at now: Instant)
-    -> Bool
-  {
+  mutating func step(_ facts: QueueFacts, hasClients: Bool, at now: Instant) -> Step {
     if facts.waiting + facts.running > 0 { noteUse(at: now) }
-    if !isBound { unboundAt = now }
-    if now - unboundAt > Self.boundTimeout || now - openAt > Self.linger { return true }
-    return !hasClients && !facts.hasCallsOfClients
+    if now - openAt <= Self.linger, hasClients || facts.hasCallsOfClients { return .serve }
+    return facts.dead > 0 ? .keepDeadLetters : .erase
   }
 }
 

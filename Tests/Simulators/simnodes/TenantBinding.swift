@@ -19,7 +19,7 @@ struct TenantBinding {
       // The tenant's streams close while it is frozen.
       world.calls.allowLapses()
       let result = world.shell.insist("tenant region \(tenant) \(region) --no-wait") {
-        $0.isDone || $0.errors.includes("would erase")
+        $0.isDone || $0.errors.includes("cannot move the dead letters")
       }
       isBound = !world.excuses("a binding is refused: a lane's dead letters", if: !result.isDone)
     }

@@ -62,9 +62,9 @@ class Skill:
     async def worker(self, region: str) -> Agent:
         async def handle(call: Call) -> str:
             self.started.append(call.input)
-            if call.input == "long":
+            if call.input in ("long", "doomed"):
                 await self.may_finish.wait()
-            if call.input == "fragile" and self.is_broken:
+            if call.input in ("fragile", "doomed") and self.is_broken:
                 raise Retry()
             return region
 
@@ -243,6 +243,24 @@ async def pause(r: Report, skill: Skill) -> None:
     r.check("the lanes resume", await held == ["eu", "eu"])
 
 
+async def late_dead_letter(r: Report, skill: Skill) -> None:
+    await skill.worker("ap")
+    caller = await skill.agent("caller", "ap")
+    await caller.call(skill.name, "warm")
+    doomed = asyncio.gather(caller.call(skill.name, "doomed", timeout=120), return_exceptions=True)
+    await soon(lambda: "doomed" in skill.started)
+    done = await asyncio.to_thread(skill.nodes.run, "eu", "tenant", "region", skill.tenant, "eu")
+    r.check("a running call does not prevent a binding", done.returncode == 0, done.stderr)
+    skill.may_finish.set()
+    await doomed
+    is_kept = await soon(lambda: skill.lanes("dead") == {"ap": 1} and skill.lanes("workers") == {"ap": 0})
+    r.check("a bound tenant's lane dismisses its workers, and keeps its dead letter", is_kept, skill.show())
+    skill.is_broken = False
+    await asyncio.to_thread(skill.nodes.run, "eu", "queue", "retry", skill.name)
+    r.check("the dead letter runs again", await soon(lambda: skill.started.count("doomed") == 2), skill.started)
+    r.check("the emptied lane is erased", await soon(lambda: not skill.lane_logs()), skill.lane_logs())
+
+
 async def binding(r: Report, skill: Skill) -> None:
     await skill.worker("ap")
     caller = await skill.agent("caller", "ap")
@@ -287,7 +305,7 @@ async def outage(r: Report, skill: Skill) -> None:
     r.check("a lane follows its restarted main queue", await soon(lambda: skill.lanes("workers").get("eu") == 2))
 
 
-PARTS = {part.__name__: part for part in (streams, locality, commands, pause, binding, outage)}
+PARTS = {part.__name__: part for part in (streams, locality, commands, pause, binding, late_dead_letter, outage)}
 
 
 async def run(r: Report, nodes: Cluster, part: str) -> None:
