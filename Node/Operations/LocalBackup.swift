@@ -3,6 +3,7 @@ import Backups
 import BaseCrypto
 import ClusterMessages
 import ControlPlane
+import ManagedTls
 import NodeCore
 
 /// A local backup is the work of `backup create`. The digests are computed on a thread of their own, because failovers and
@@ -19,6 +20,11 @@ struct LocalBackup: Sendable {
 
   private var target: BackupFolder {
     BackupFolder("/" + request.directory.split(separator: "/").joined(separator: "/"))
+  }
+
+  /// Whether the cluster manages its own CA, which only `cluster backup` saves. A stopped node has no `cluster` to ask.
+  private var lacksCA: Bool {
+    node.cluster?.keyRoster != nil || CertificateDirectory(data: node.settings.data).isManaged
   }
 
   func begin() {
@@ -124,7 +130,8 @@ struct LocalBackup: Sendable {
   private func finish(_ size: Result<UInt64, Fault>, _ report: AdminBackupProgress, _ store: Store)
   {
     guard case .success(let bytes) = size else { return done(size.fault) }
-    store.noteBackup(path: target.path)
+    // No cluster can be restored without its CA, so `posthouse check` goes on asking for a backup.
+    if !lacksCA { store.noteBackup(path: target.path) }
     node.audit.record(
       AuditEntry(actor: actor, action: "backup.create", subject: request.directory, outcome: "done")
     )
@@ -132,7 +139,7 @@ struct LocalBackup: Sendable {
     last.bytes = bytes
     last.done = true
     last.directory = request.directory
-    last.lacksCa = node.cluster?.keyRoster != nil
+    last.lacksCa = lacksCA
     _ = send(last)
     done(nil)
   }

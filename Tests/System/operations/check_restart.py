@@ -68,6 +68,10 @@ def has_status(node, check, value):
     return poll(60, lambda: Scrape(node.metrics()).series.get(series) == value, 0.5)
 
 
+def last_backup(node):
+    return Scrape(node.metrics()).series["posthouse_backup_last_timestamp_seconds"]
+
+
 def one_node(r, node):
     node.create_tenant("acme")
     expect(r, node, "a single node can start again", "restart", "ok")
@@ -160,12 +164,18 @@ def managed(r, node):
     for name in ("certificates/node.key", "cluster.toml"):
         with replaced(f"{node.data}/{name}"):
             expect(r, node, f"but not without {name}", "restart", "bad", name)
+    node.posthouse("backup", "create", f"{node.home}/without-ca")
+    r.check("a backup without the cluster's CA does not count", last_backup(node) == 0)
     node.terminate()
+    node.posthouse("backup", "create", f"{node.home}/stopped", offline=True)
     for name in ("node.pem", "edge.pem"):
         os.remove(f"{node.data}/certificates/{name}")
     checked = subprocess.run([*node.command(), "--check"], capture_output=True, text=True, timeout=60)
     r.check("--check misses no certificate that a start rewrites", checked.returncode == 0, checked.stderr)
     node.start()
+    r.check("nor does the backup of the stopped node count", last_backup(node) == 0)
+    node.posthouse("cluster", "backup", f"{node.home}/with-ca")
+    r.check("the cluster's backup counts", last_backup(node) > 0)
 
 
 def default_configuration(r, node, folder):
