@@ -47,8 +47,13 @@ final class SlotLeaving: @unchecked Sendable {
 
   /// The map's version when the move began here.
   let layout: UInt64?
+  /// The highest index that the target has confirmed. Records that are sent again are no progress.
+  var mostCopied: UInt64 = 0
+  /// When the move began, or last made progress.
+  var advancedAt: Instant
 
-  init(_ id: SlotMoveID, layout: UInt64?, _ machine: SlotSource) {
+  init(_ id: SlotMoveID, layout: UInt64?, at now: Instant, _ machine: SlotSource) {
+    advancedAt = now
     self.id = id
     self.layout = layout
     self.machine = machine
@@ -113,7 +118,7 @@ extension SlotMoves {
     waiting.beginning[id.slot] = nil
     var effects: [SlotSourceEffect] = []
     let leaving = SlotLeaving(
-      id, layout: map.version,
+      id, layout: map.version, at: now,
       SlotSource(
         id, head: look.head, behind: look.behind, run: run, at: now, into: &effects))
     leaving.isPromotion = isPromotion
@@ -138,7 +143,7 @@ extension SlotMoves {
     // After the hand-over the followers may have changed, so the in-sync mark has the intent's version.
     let layout = map.epoch(of: slot) == intent.move.epoch ? map.version : mapVersion
     let leaving = SlotLeaving(
-      intent.move, layout: layout,
+      intent.move, layout: layout, at: now,
       SlotSource(
         intent.move, head: intent.sealedAt, run: run, resuming: intent, at: now, into: &effects))
     leaving.sealedSince = now

@@ -227,7 +227,8 @@ extension SlotMoves {
         }
       }
     }
-    refreshFacts()
+    count { $0.refresh(sources: sources, coming: targets.count, waiting: waiting.count) }
+    watch.report(sources, of: cluster, at: now)
     tick()
   }
 

@@ -47,6 +47,7 @@ package final class SlotMoves: @unchecked Sendable {
   /// The ownership epoch that records of each slot are stamped with here; 0: not known.
   private var epochs: [UInt64]
   var waiting = SlotsWaiting()
+  var watch = MoveWatch()
   private var lastSerial: UInt64 = 0
   /// The next question of each source to the map's host: nil asks how things stand, a number asks
   /// to hand over that try.
@@ -241,17 +242,6 @@ package final class SlotMoves: @unchecked Sendable {
     }
   }
 
-  func refreshFacts() {
-    var facts = facts.value
-    facts.waiting = waiting.count
-    facts.leaving = sources.count
-    facts.coming = targets.count
-    facts.recordsLeft = sources.values.reduce(0) {
-      $0 + ($1.machine.head - min($1.machine.copied, $1.machine.head))
-    }
-    self.facts.value = facts
-  }
-
   func count(_ change: (inout SlotMovesFacts) -> Void) { facts.change(change) }
 
   // MARK: what others say
@@ -362,4 +352,13 @@ package struct SlotMovesFacts: Sendable {
   package var bytesSent = 0
   /// From the seal until the map named another owner, of the last slot that left.
   package var lastStallMilliseconds: Int64 = 0
+
+  mutating func refresh(sources: [UInt16: SlotLeaving], coming: Int, waiting: Int) {
+    self.waiting = waiting
+    self.coming = coming
+    leaving = sources.count
+    recordsLeft = sources.values.reduce(0) {
+      $0 + ($1.machine.head - min($1.machine.copied, $1.machine.head))
+    }
+  }
 }
