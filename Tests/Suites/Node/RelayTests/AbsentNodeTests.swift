@@ -47,4 +47,57 @@ struct AbsentNodeTests {
     try cluster.moved(wanted)
     try cluster.until("the report ends") { problems().isEmpty }
   }
+
+  @Test("A node that has missed a tenant's deletion charges no later tenant")
+  func missedDeletion() throws {
+    let cluster = try TestCluster(2, ["--set", "cluster.copies=false"])
+    defer { cluster.end() }
+    try cluster.agreeOnKeys()
+    let org = cluster.org(at: 0, "acme")
+    func messages() -> UInt64 {
+      guard case .account(let view, _)? = try? cluster.admin(0, .account(org: org)) else {
+        return 0
+      }
+      return view.today.messages
+    }
+    let jwt = try cluster.jwt(0, cluster.tenant(0, org))
+    let (client, _) = try cluster.stream(1, jwt, cluster.channel(at: 1, of: org))
+    client.close()
+    try cluster.until("the message is counted") { messages() == 1 }
+
+    // An erasure waits for every node that owns slots.
+    let map = cluster.map
+    let slots: [UInt16] = (0..<UInt16(map.slotCount)).filter { map.owner(of: $0) == NodeID(2) }
+    try cluster.ask(slots.map { (slot: $0, to: 0) })
+    try cluster.settle()
+    cluster.stop(1)
+    _ = try cluster.admin(0, .deleteTenant(org: org))
+    try cluster.until("the name is free") { (try? cluster.tenant(0, org)) != nil }
+    try #require(messages() == 0)
+
+    try cluster.start(again: 1)
+    let isCharged: Bool = eventually(seconds: 20) { messages() > 0 }
+    #expect(!isCharged)
+  }
+
+  @Test("A reader can tell that a cluster without an archive has restarted")
+  func restartWithoutArchive() throws {
+    let cluster = try TestCluster.moving(1, ["--set", "archive.enabled=false"])
+    defer { cluster.end() }
+    func runOfLog() throws -> String? {
+      let client = try cluster.nodes[0].agent()
+      defer { client.close() }
+      var request = ReadRequest()
+      request.channel = "acme/team/general"
+      let stream = client.serverStream(ChannelService.read.path, request.encoded())
+      try #require(cluster.end(of: stream) == .ok)
+      return stream.trailers.first { $0.0 == "posthouse-run" }?.1
+    }
+    let runBefore: String? = try runOfLog()
+    cluster.stop(0)
+    try cluster.start(again: 0)
+    try cluster.until("the node serves") { cluster.nodes[0].context.readiness.withheld == nil }
+    let runAfter: String? = try runOfLog()
+    #expect(runAfter != runBefore)
+  }
 }
