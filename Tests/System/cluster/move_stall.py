@@ -3,7 +3,7 @@
 again, and gets its slots back after a failover. No channel pauses longer than 200 ms, and nothing is lost.
 --rounds N of the three: 1 (ci), 10 (proof).
 
-A drain keeps within the limit. A join or a return can take longer, and then fails this test."""
+A drain keeps within the limit. Some joins and returns take longer, which is a known failure."""
 
 # /// rows
 # [move-stall]
