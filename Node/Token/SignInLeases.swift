@@ -2,25 +2,32 @@ public import Base
 
 /// Says in which slots a sign-in is answered before a quorum has stored its count of tokens.
 ///
-/// A quorum that confirms a write proves that no other node owned the slot when that write began. So a successor can end a
-/// right only later, and a replaced owner signs tokens for less than `term` after that end. A failover can lose the counts of
-/// the last round trip.
+/// A follower votes for a failover only after two thirds of the failover's timeout without a word of the owner. So a slot has
+/// no other owner for that long after the start of a write that a quorum confirms. Should an operator force one, the lease
+/// still ends within the five seconds that a revocation may take. A failover can lose the counts of one term.
 public struct SignInLeases: Sendable {
-  /// Shorter than the five seconds within which a revocation takes effect.
-  public static let term: Interval = .seconds(3)
+  public static let longestTerm: Interval = .seconds(3)
 
   private struct Lease {
     /// The log position of the last write that was more than a count.
     var changed: UInt64 = 0
-    var ends: Instant = .zero
+    var began: Now?
   }
 
+  private let term: Interval
   private var leases: [UInt16: Lease] = [:]
 
-  public init() {}
+  public init(failoverAfter: Interval) {
+    term = min(Interval(nanoseconds: failoverAfter.nanoseconds / 3 * 2), Self.longestTerm)
+  }
 
-  public func hold(in slots: [UInt16], at now: Instant) -> Bool {
-    !slots.isEmpty && slots.allSatisfy { now < leases[$0]?.ends ?? .zero }
+  /// Both clocks count, because the monotonic one stands still while the machine is suspended.
+  public func hold(in slots: [UInt16], at now: Now) -> Bool {
+    !slots.isEmpty
+      && slots.allSatisfy { slot in
+        guard let began = leases[slot]?.began else { return false }
+        return now.monotonic - began.monotonic < term && now.wall - began.wall < term
+      }
   }
 
   /// Ends the leases, because a token must not rest on a change that only this node has.
@@ -29,12 +36,9 @@ public struct SignInLeases: Sendable {
   }
 
   /// Takes note that a quorum has the log up to `position`, whose last write was submitted at `began`.
-  public mutating func receiveQuorum(in slots: [UInt16], at position: UInt64, began: Instant) {
-    for slot in slots {
-      var lease = leases[slot] ?? Lease()
-      guard position >= lease.changed else { continue }
-      lease.ends = max(lease.ends, began + Self.term)
-      leases[slot] = lease
+  public mutating func receiveQuorum(in slots: [UInt16], at position: UInt64, began: Now) {
+    for slot in slots where position >= leases[slot]?.changed ?? 0 {
+      leases[slot, default: Lease()].began = began
     }
   }
 }

@@ -41,7 +41,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   private var unconfirmed: [UInt16: Int] = [:]
   /// Replies that wait for a quorum, by token.
   private var held: [UInt64: Result<TokenReply, Fault>] = [:]
-  private var leases = SignInLeases()
+  private var leases: SignInLeases
   /// The log position of the last write of accounts.
   private(set) var lastWrite: UInt64 = 0
   private var nextToken: UInt64 = 1
@@ -62,6 +62,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     node = plane.node
     loop = node.loops[0]
     keys = node.signing.value.set
+    leases = SignInLeases(failoverAfter: node.settings.cluster?.failoverAfter ?? .seconds(0))
     var rows: [Row] = []
     try unsafe node.store.scan(.tokens, from: [], to: [0xff, 0xff]) { key, value in
       let key: [UInt8] = unsafe [UInt8](key)
@@ -334,7 +335,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     case .write(let ticket, let set):
       // Keys are shown once and invites leave the house: they must survive a power cut.
       let isUrgent: Bool = set.bytes.count <= Self.smallWriteBytes || engine.writesPolicy(ticket)
-      let signedIn: Instant? = engine.onlyCountsToken(ticket) ? loop.now.monotonic : nil
+      let signedIn: Now? = engine.onlyCountsToken(ticket) ? loop.now : nil
       node.store.submit(set, synced: true, finishesWork: isUrgent) { [self] result in
         loop.post { [self] in
           switch result {
@@ -386,7 +387,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
 
   /// Holds the replies among the effects until a quorum of copies has the write. The change itself takes effect at once, so
   /// that a key can be revoked while followers are down. `signedIn` is the start of a write that only counts a token.
-  private func holdReplies(for set: WriteSet, signedIn: Instant?) {
+  private func holdReplies(for set: WriteSet, signedIn: Now?) {
     guard let quorum = node.awaitedQuorum else { return }
     let slots = SlotRows.slots(of: set)
     if signedIn == nil { leases.receiveChange(in: slots, at: lastWrite) }
@@ -396,7 +397,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     }
     if replies.isEmpty { return }
     // The loop's time is as old as its turn, which may have stalled.
-    if leases.hold(in: slots, at: node.clock.read().monotonic) { replies = [:] }
+    if leases.hold(in: slots, at: node.clock.read()) { replies = [:] }
     hold(replies, slots, quorum, signedIn: signedIn, doubt: "the change is made on one node only")
   }
 
@@ -413,7 +414,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
   /// begins with `doubt`. The quorum of a sign-in renews the slots' leases.
   private func hold(
     _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ quorum: any QuorumWaiter,
-    after barrier: WriteSet? = nil, signedIn: Instant? = nil, doubt: String
+    after barrier: WriteSet? = nil, signedIn: Now? = nil, doubt: String
   ) {
     let tokens = replies.keys.sorted()
     let written = lastWrite

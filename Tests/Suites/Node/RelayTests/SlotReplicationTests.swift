@@ -190,7 +190,7 @@ struct SlotReplicationTests {
 
   @Test("must have answered lately for an owner to sign a token")
   func signIns() throws {
-    let cluster = try TestCluster.moving(copies: true)
+    let cluster = try TestCluster.moving(3, ["--set", "cluster.failover_after=60s"], copies: true)
     let (_, key) = try tenant(cluster, at: 0)
     func signIn() -> Result<TokenReply, Fault> {
       cluster.ask(0, .bearer(key, peer: "10.0.0.9"), .issueToken(ttlSeconds: nil, scope: nil))
@@ -198,12 +198,12 @@ struct SlotReplicationTests {
     let clock = cluster.nodes[0].context.clock
     // The first sign-in also stores the key's time of use.
     _ = try signIn().get()
-    let leaseEnds = clock.read().monotonic + SignInLeases.term
+    let leaseEnds = clock.read().monotonic + SignInLeases.longestTerm
     _ = try signIn().get()
     for place in [1, 2] { cluster.stop(place) }
     let stopped = clock.read().monotonic
     if stopped + .seconds(1) < leaseEnds { #expect(signIn().fault == nil) }
-    try awaitThat { clock.read().monotonic > stopped + SignInLeases.term }
+    try awaitThat { clock.read().monotonic > stopped + SignInLeases.longestTerm }
     #expect(signIn().fault?.code == .unavailable)
   }
 
