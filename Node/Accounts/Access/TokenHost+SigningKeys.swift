@@ -1,8 +1,17 @@
 import BaseCrypto
 package import NodeCore
-import Token
+package import Token
 
 extension TokenHost {
+  /// A JWT for somebody who has no tenant, on a node that takes every stream.
+  package func tokenForAnyone(ttlSeconds: Int64?, at wall: Instant) throws(Fault) -> TokenReply {
+    let issued = wall.nanoseconds / 1_000_000_000
+    let expires = issued + (try node.settings.tokenSettings.tokenLife(ttlSeconds))
+    return .token(
+      JWT.signForAnyone(issuedAt: issued, expiresAt: expires, with: keys),
+      expiresAt: Instant(nanoseconds: expires * 1_000_000_000), .channels)
+  }
+
   package typealias RotationReply = @Sendable (Result<String, Fault>) -> Void
 
   /// Has a new key sign; in a cluster once every node has it. `reply` gets its kid, on any thread. `sparing`: not if

@@ -88,15 +88,6 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     node.rights.observe { [weak plane] in plane?.eachShard { $0.dismissSessions() } }
   }
 
-  /// A JWT for somebody who has no tenant, on a node that takes every stream.
-  package func tokenForAnyone(ttlSeconds: Int64?, at wall: Instant) throws(Fault) -> TokenReply {
-    let issued = wall.nanoseconds / 1_000_000_000
-    let expires = issued + (try node.settings.tokenSettings.tokenLife(ttlSeconds))
-    return .token(
-      JWT.signForAnyone(issuedAt: issued, expiresAt: expires, with: keys),
-      expiresAt: Instant(nanoseconds: expires * 1_000_000_000), .channels)
-  }
-
   var host: ClusterHost? { cluster?.host }
 
   /// This node is one of several from now on. Before it listens.
@@ -416,8 +407,7 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
     _ replies: [UInt64: Result<TokenReply, Fault>], _ slots: [UInt16], _ quorum: any QuorumWaiter,
     after barrier: WriteSet? = nil, signedIn: Now? = nil, doubt: String
   ) {
-    let tokens = replies.keys.sorted()
-    let written = lastWrite
+    let (tokens, written) = (replies.keys.sorted(), lastWrite)
     held.merge(replies) { $1 }
     for slot in slots { unconfirmed[slot, default: 0] += 1 }
     let release: @Sendable (Fault?) -> Void = { [self] fault in
