@@ -3,6 +3,7 @@
 import collections
 import dataclasses
 import enum
+import fnmatch
 import re
 import tomllib
 from pathlib import Path
@@ -60,7 +61,8 @@ def load_known_failures(root: Path, rows: list[Row]) -> list[KnownFailure]:
         raise DeclarationError(f"{KNOWN_FAILURES}: an entry lacks the key {error}") from error
     except (ValueError, re.error) as error:
         raise DeclarationError(f"{KNOWN_FAILURES}: {error}") from error
-    if unknown := {entry.row for entry in known} - {row.name for row in rows}:
+    names = [row.name for row in rows]
+    if unknown := {entry.row for entry in known if not fnmatch.filter(names, entry.row)}:
         raise DeclarationError(f"{KNOWN_FAILURES}: there is no row {min(unknown)}")
     return known
 
@@ -74,7 +76,7 @@ def standing(row: Row, key: str, runs: list[Run], known: list[KnownFailure]) -> 
     if not finished:
         return Standing(row, State.SKIPPED, current[-1], current[-1].outcome.not_run)
     *earlier, latest = finished
-    expected = [entry for entry in known if entry.row == row.name]
+    expected = [entry for entry in known if fnmatch.fnmatch(row.name, entry.row)]
     if found := problems(latest.outcome, expected):
         return Standing(row, State.FAILED, latest, tuple(found))
     notes = [f"known: {entry.bug}" for entry in expected] + list(latest.outcome.notes)

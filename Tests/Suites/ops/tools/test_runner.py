@@ -209,6 +209,13 @@ class Verdicts(Repository):
                 self.expect(int(state == "FAILED"))
                 self.assertEqual(self.states(int(state == "FAILED")), {"one": state})
 
+    def test_a_known_failure_can_name_several_rows(self):
+        self.known("one*", "loses a job")
+        for name in ("one", "one-optimised", "two"):
+            self.row(name, f"echo 'FAIL {name}: it loses a job'; exit 1")
+        self.expect(1)
+        self.assertEqual(self.states(1), {"one": "known", "one-optimised": "known", "two": "FAILED"})
+
     def test_a_failed_check_counts_in_spite_of_the_exit_status(self):
         for status in (0, 77):
             self.row("one", f"echo 'FAIL one: it loses a job'; exit {status}")
