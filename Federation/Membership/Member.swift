@@ -120,6 +120,11 @@ public struct MembershipProfile: Hashable, Sendable {
     gossipInterval: .milliseconds(500), gossipNodes: 4, suspicionMultiplier: 6,
     suspicionMaximum: 6, syncInterval: .seconds(60), reconnectInterval: .seconds(30))
 
+  /// No suspicion is shorter, whatever the number of members.
+  var shortestSuspicion: Interval {
+    Interval(nanoseconds: Int64(suspicionMultiplier) * probeInterval.nanoseconds)
+  }
+
   /// How long a suspicion lasts with `members` in all, when `confirmations` others share it.
   func suspicion(members: Int, confirmations: Int) -> Interval {
     let scale = max(1, log10(Double(max(1, members))))

@@ -29,6 +29,19 @@ extension MembershipEngine {
     }
   }
 
+  /// Returns whether a member has sent a packet too recently for this rumour to be true. A suspicion requires silence for a
+  /// whole probe, and a death for the shortest suspicion too, so the news of a real crash is not outdated. The bounds are
+  /// shorter than those times, as the member's last packet may have been on its way.
+  func isOutdated(_ rumour: Member, at now: Instant) -> Bool {
+    guard let peer = peers[rumour.id], let heardAt = peer.heardAt, rumour.overrides(peer.member)
+    else { return false }
+    switch rumour.state {
+    case .suspect: return now - heardAt < profile.probeTimeout
+    case .dead: return now - heardAt < profile.shortestSuspicion
+    case .alive, .left, .forgotten: return false
+    }
+  }
+
   /// Weakens a death in a full exchange to a suspicion if the member is alive here. When a partition heals, each side reports
   /// all members of the other side as dead, and they need time to refute that.
   func credible(_ update: MemberUpdate, in message: MemberMessage) -> MemberUpdate {

@@ -36,6 +36,12 @@ extension MembershipEngine {
       .send(to: member.address, MemberPacket(sender: me, message: message, updates: updates)))
   }
 
+  /// Sends an update to the member that it is about.
+  func sendToSubject(_ update: MemberUpdate, _ effects: inout [MembershipEffect]) {
+    let packet = MemberPacket(sender: me, message: .gossip, updates: [update])
+    effects.append(.send(to: update.member.address, packet))
+  }
+
   mutating func answer(
     _ packet: MemberPacket, at now: Instant, _ effects: inout [MembershipEffect]
   ) {

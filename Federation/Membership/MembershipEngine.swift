@@ -42,6 +42,8 @@ public struct MembershipEngine: Sendable {
     var roundTrip = RoundTrip()
     /// Members that suspect this one; the first of them has started the suspicion.
     var suspectors: [NodeID] = []
+    /// When the member's own last packet has arrived.
+    var heardAt: Instant?
   }
 
   struct Probe: Sendable {
@@ -88,6 +90,8 @@ public struct MembershipEngine: Sendable {
   var nextReconnect: Instant
   private var leavesAt: Instant?
   private var expected: Instant
+  /// Until this time, a packet may have waited for the end of this node's stall.
+  private var backlogEndsAt: Instant
 
   /// `me`: alive, with the incarnation to begin with: above the last one kept (a node that was forgotten comes back by that
   /// alone), and above any that others may remember of a life that the data directory does not know: the clock's milliseconds,
@@ -107,6 +111,7 @@ public struct MembershipEngine: Sendable {
     nextSync = now + profile.probeInterval + profile.probeInterval
     nextReconnect = now + profile.reconnectInterval
     expected = now
+    backlogEndsAt = now
     joinSeeds(&effects)
     wake(at: now, &effects)
   }
@@ -154,8 +159,13 @@ public struct MembershipEngine: Sendable {
     forgive(at: now)
     let believed = peers[packet.sender.id]?.member
     take(MemberUpdate(packet.sender, by: packet.sender.id), at: now, &effects)
+    if now >= backlogEndsAt { peers[packet.sender.id]?.heardAt = now }
     for update in packet.updates where phase != .ended {
-      take(credible(update, in: packet.message), at: now, &effects)
+      if isOutdated(update.member, at: now) {
+        sendToSubject(update, &effects)
+      } else {
+        take(credible(update, in: packet.message), at: now, &effects)
+      }
     }
     if phase == .ended { return }
     answer(packet, at: now, &effects)
@@ -211,8 +221,7 @@ public struct MembershipEngine: Sendable {
     member.state = .forgotten
     // The member itself should hear it, too, if it can.
     let update = MemberUpdate(member, by: me.id)
-    effects.append(
-      .send(to: member.address, MemberPacket(sender: me, message: .gossip, updates: [update])))
+    sendToSubject(update, &effects)
     take(update, at: now, &effects)
     wake(at: now, &effects)
     return true
@@ -226,6 +235,7 @@ public struct MembershipEngine: Sendable {
     let late = now - expected
     guard late > profile.probeTimeout else { return }
     worsen(1)
+    backlogEndsAt = now + profile.probeTimeout
     probe = nil
     errands = [:]
     for (id, peer) in peers where peer.member.state == .suspect {
