@@ -84,6 +84,27 @@ def test_the_hook_follows_the_end_of_the_children_and_starts_none(skill, serving
     assert isinstance(saving, PosthouseError)
 
 
+def test_a_refused_cancellation_is_logged_and_does_not_delay_the_hook(sandbox, skill, serving, new_agent, gate, log):
+    def order(call):
+        call.submit_blocking(f"acme/{skill}", name="pay")
+        return approve(call)
+
+    aborted = []
+    serving(gate.handle, callers="*")
+    guest = new_agent("guest", api_key=sandbox.new_tenant("guest")[1])
+    serve(guest, "order", order, on_abort=aborted.append)
+    job = parked(guest, "order")
+    gate.wait_for()
+    # The newest worker closes the skill to other tenants, while the child runs at the first one.
+    serving(echo)
+    assert poll(SOON, lambda: code_of(guest.jobs, f"acme/{skill}") == "forbidden", 0.2)
+    job.cancel()
+    await_status(job, last_turn="done")
+    gate.open()
+    assert len(aborted) == 1
+    assert poll(SOON, lambda: log.has("cannot cancel a child"))
+
+
 def test_a_hook_that_raises_is_retried(skill, serving):
     attempts = []
 

@@ -9,8 +9,8 @@ struct ChildLine {
 
   let inquire: Inquire
 
-  /// Cancels the children of a parent whose life has ended. `done` gets the error of one that may still run, and that a
-  /// later attempt may reach. A queue that refuses the agent starts none of its calls.
+  /// Cancels the children of a parent whose life has ended. `done` gets the error of one that may still run. It gets a
+  /// refusal only if no other error has occurred, which a later attempt may overcome.
   func cancel(
     _ children: [SavedChild], life: UInt64, at now: Int64, done: @escaping (AgentError?) -> Void
   ) {
@@ -22,8 +22,10 @@ struct ChildLine {
         .cancel, key: child.key, user: child.keyUser, wait: AgentLimits.childCancellation)
       order.endedLife = life
       inquire(child.skill, order) { event in
-        if case .failed(let error) = event, error.code != "forbidden", !child.hasExpired(at: now) {
-          failure = failure ?? error
+        if case .failed(let error) = event, !child.hasExpired(at: now),
+          failure == nil || failure?.code == "forbidden"
+        {
+          failure = error
         }
         left -= 1
         if left == 0 { done(failure) }

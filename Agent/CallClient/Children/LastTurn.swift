@@ -49,7 +49,8 @@ struct LastTurn {
     if now < saved.deadlineUnix + Limits.queueGraceSeconds,
       grant.milliseconds > Self.hookMilliseconds
     {
-      if failure != nil {
+      // A refusal may last, and the child may never have existed, so the hook does not wait for it.
+      if let failure, failure.code != "forbidden" {
         return .giveBack(.retry(reason: "the worker cannot cancel a child", counts: false))
       }
       guard saved.children.allSatisfy({ !$0.isOpen || $0.submitter == submitter }) else {
