@@ -211,10 +211,10 @@ class Verdicts(Repository):
 
     def test_a_known_failure_can_name_several_rows(self):
         self.known("one*", "loses a job")
-        for name in ("one", "one-optimised", "two"):
+        for name in ("one", "one2", "two"):
             self.row(name, f"echo 'FAIL {name}: it loses a job'; exit 1")
         self.expect(1)
-        self.assertEqual(self.states(1), {"one": "known", "one-optimised": "known", "two": "FAILED"})
+        self.assertEqual(self.states(1), {"one": "known", "one2": "known", "two": "FAILED"})
 
     def test_a_failed_check_counts_in_spite_of_the_exit_status(self):
         for status in (0, 77):
