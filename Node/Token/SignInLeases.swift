@@ -21,7 +21,8 @@ public struct SignInLeases: Sendable {
     term = min(Interval(nanoseconds: failoverAfter.nanoseconds / 3 * 2), Self.longestTerm)
   }
 
-  /// Both clocks count, because the monotonic one stands still while the machine is suspended.
+  /// Both clocks count, because the monotonic one stands still while the machine is suspended. `now` must be read
+  /// afresh, as a loop's time is as old as its turn.
   public func hold(in slots: [UInt16], at now: Now) -> Bool {
     !slots.isEmpty
       && slots.allSatisfy { slot in

@@ -387,7 +387,6 @@ package final class TokenHost: AccountGate, @unchecked Sendable {
       replies[token] = .success(reply)
     }
     if replies.isEmpty { return }
-    // The loop's time is as old as its turn, which may have stalled.
     if leases.hold(in: slots, at: node.clock.read()) { replies = [:] }
     hold(replies, slots, quorum, signedIn: signedIn, doubt: "the change is made on one node only")
   }
