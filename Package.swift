@@ -348,7 +348,7 @@ let package = Package(
       "ReplicationHost", "Node/ReplicationHost",
       [
         "AdminMessages", "BaseCrypto", "ClusterMessages", "ControlPlane", "DataPlane", "Digest",
-        "DiskFiles", "Engine", "Etcd", "LinkMail", "NodeCore", "Ownership", "PeerRpc",
+        "DiskFiles", "Engine", "Etcd", "LinkMail", "NodeCore", "Ownership", "PeerRpc", "Queue",
         "Replication", "SlotStore", "Token",
       ]),
     target(

@@ -4,6 +4,7 @@ import DataPlane
 package import NodeCore
 import Ownership
 import PeerRpc
+import Queue
 
 /// Moves the owners of slots to their users' region, as `SlotDemand` decides. On the cluster's loop.
 ///
@@ -69,7 +70,29 @@ package final class DemandHost: @unchecked Sendable {
     } then: { [self] (counts: [RequestCounts]) in
       if cluster.isSealed { return }
       demand.endPeriod(counts: counts, load: measureLoad(), in: cluster.map.value)
-      if acceptsSlots { sendOffers() }
+      guard acceptsSlots, !demand.offers(in: cluster.map.value, isHealthy: isHealthy).isEmpty
+      else { return }
+      findSlotsWithBrokenWorkers { [self] staying in
+        if !cluster.isSealed, acceptsSlots { sendOffers(except: staying) }
+      }
+    }
+  }
+
+  /// A new owner would not know which workers are set aside, and would let them fail further calls.
+  private func findSlotsWithBrokenWorkers(_ done: @escaping (Set<UInt16>) -> Void) {
+    let regions: RingRegions = cluster.node.regions.value
+    gather(cluster.plane.shards) { [loop = cluster.loop] shard, end in
+      shard.loop.post {
+        var found: [UInt16] = []
+        shard.queues.survey { queue in
+          guard queue.facts.setAsideWorkers > 0 else { return }
+          found.append(regions.id(of: ChannelName(logOf: queue.name)).slot)
+        } done: {
+          loop.post { [found] in end(found) }
+        }
+      }
+    } then: { (slots: [[UInt16]]) in
+      done(Set(slots.joined()))
     }
   }
 
@@ -83,9 +106,10 @@ package final class DemandHost: @unchecked Sendable {
   }
 
   /// An offer that is lost or declined is made again after the next period.
-  private func sendOffers() {
-    let offers: [NodeID: [SlotDemand.Offer]] = demand.offers(
-      in: cluster.map.value, isHealthy: isHealthy)
+  private func sendOffers(except staying: Set<UInt16>) {
+    let offers: [NodeID: [SlotDemand.Offer]] = demand.offers(in: cluster.map.value) {
+      isHealthy($0) && !staying.contains($0)
+    }
     for (follower, offered) in offers.sorted(by: { $0.key < $1.key })
     where !slowPeers.value.contains(follower) {
       let request: ClusterExchangeRequest = ClusterExchangeRequest(
