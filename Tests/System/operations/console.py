@@ -18,6 +18,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import signal
 import sys
 import threading
@@ -163,6 +164,15 @@ def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key:
             report.check("the reader catches up", tab.shows("#readers", "Every reader keeps up"))
 
 
+def shows_troubles(c: Cluster, tab: Tab) -> bool:
+    """Compares all but the durations, which grow between the two readings."""
+    lines = [line for line in json.loads(c.run("n1", "check", "-o", "json").stdout) if line["result"] != "ok"]
+    texts = [f"{line['result']} {line['check']} {line['found']} {line['do']}" for line in lines]
+    page = tab.text("#health").replace("Copy", "")
+    shown, *wanted = (re.sub(r"for \d+ s", "for a while", text) for text in (page, *texts))
+    return len(wanted) > 1 and all(text in shown for text in wanted)
+
+
 def death_and_return(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, token: str) -> None:
     tab.page.emulate_media(color_scheme="light")
     tab.open("Cluster")
@@ -177,10 +187,7 @@ def death_and_return(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab
     report.check("the advice has the commands", tab.until(lambda: wanted <= set(commands.all_inner_texts())))
     report.check("the overview has no report of it", overview(c["n1"].http, token)["nodes"][2]["report"] is None)
     if a.counts == "proof":
-        lines = [line for line in json.loads(c.run("n1", "check", "-o", "json").stdout) if line["result"] != "ok"]
-        texts = [f"{line['result']} {line['check']} {line['found']} {line['do']}" for line in lines]
-        same = tab.until(lambda: all(text in tab.text("#health").replace("Copy", "") for text in texts))
-        report.check("every trouble of posthouse check, word for word", len(texts) > 1 and same)
+        report.check("every trouble of posthouse check, word for word", tab.until(lambda: shows_troubles(c, tab)))
         screenshot(a, tab, "cluster")
     tab.page.locator("#health").get_by_role("link", name="members").press("Enter")
     is_in_view = "document.getElementById('nodes')?.getBoundingClientRect().top < innerHeight"
