@@ -165,11 +165,11 @@ def under_load(report: Report, a: argparse.Namespace, c: Cluster, tab: Tab, key:
 
 
 def shows_troubles(c: Cluster, tab: Tab) -> bool:
-    """Compares all but the durations, which grow between the two readings."""
+    """Compares all but the spacing, and the durations that grow between the two readings."""
     lines = [line for line in json.loads(c.run("n1", "check", "-o", "json").stdout) if line["result"] != "ok"]
     texts = [f"{line['result']} {line['check']} {line['found']} {line['do']}" for line in lines]
     page = tab.text("#health").replace("Copy", "")
-    shown, *wanted = (re.sub(r"for \d+ s", "for a while", text) for text in (page, *texts))
+    shown, *wanted = (re.sub(r"for \d+ s|\s", "", text) for text in (page, *texts))
     return len(wanted) > 1 and all(text in shown for text in wanted)
 
 
