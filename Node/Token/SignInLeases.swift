@@ -21,8 +21,8 @@ public struct SignInLeases: Sendable {
     term = min(Interval(nanoseconds: failoverAfter.nanoseconds / 3 * 2), Self.longestTerm)
   }
 
-  /// Both clocks count, because the monotonic one stands still while the machine is suspended. `now` must be read
-  /// afresh, as a loop's time is as old as its turn.
+  /// Checks the wall clock too, because the monotonic clock does not advance while the machine is suspended. Read `now`
+  /// from the clock: an event loop's cached time is out of date after a stall.
   public func hold(in slots: [UInt16], at now: Now) -> Bool {
     !slots.isEmpty
       && slots.allSatisfy { slot in
