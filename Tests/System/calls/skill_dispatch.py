@@ -135,8 +135,8 @@ async def test_canary(skill):
         await skill.serve(release="1", concurrency=2)
     requests = [{"id": str(n), "seconds": 0.85} for n in range(500)]
     jobs = await asyncio.gather(*(skill.agents["eu"].submit(skill.name, request) for request in requests))
-    # After a minute, an owner in another region would follow these users to eu. That falls into the canary's time.
-    await asyncio.sleep(15)
+    # A slot's owner moves to its users' region after a minute. The canary starts late, so that it still runs then.
+    assert await until(lambda: sum(len(worker.events("start")) for worker in skill.workers) >= 100)
     canary = await skill.serve(release="canary", flaw="fails")
     await asyncio.sleep(60)
     named = [worker["version"].split()[0] for worker in await skill.ask("workers") if worker["state"] == "set_aside"]
