@@ -6,7 +6,8 @@
 programs = $(or $(BIN),$(or $(POSTHOUSE_SCRATCH),.build)$(if $(POSTHOUSE_UNOPTIMISED),/unoptimised)/release)
 
 # $(call rows,TIER) runs the checks up to a tier. The runner requires Python, and installs the rest itself.
-rows = ops/dev/setup --quiet --no-python demo && ops/dev/test --tier $(1) $(if $(SHARD),--shard '$(SHARD)') $(if $(AGAIN),--again)
+rows = ops/dev/setup --quiet --no-python demo && ops/dev/test --tier $(1) $(if $(SHARD),--shard '$(SHARD)') $(if $(AGAIN),--again) \
+  $(if $(OPTIMISED),--optimised)
 
 help: ## This list
 	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-10s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -46,7 +47,7 @@ docs: ## The manual as a site with search: build/docs/; SERVE=1 serves it
 	@ops/dev/docs $(if $(SERVE),--serve)
 quick: ## Lint of changed files, and the tests nearest to them, unoptimised; takes BASE=commit
 	@ops/dev/quick $(if $(BASE),--base '$(BASE)')
-test: ## Linters, suites, released data and a failover, unoptimised; takes SHARD=area and AGAIN=1
+test: ## Linters, suites, released data and a failover, unoptimised; takes SHARD=area, AGAIN=1 and OPTIMISED=1
 	@$(call rows,test)
 test-all: ## Every test of behaviour (hours); resumes, and takes SHARD and AGAIN
 	@$(call rows,all)

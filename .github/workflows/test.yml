@@ -21,7 +21,7 @@ jobs:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
         system: [bookworm, noble]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 90
+    timeout-minutes: 120
     container:
       image: swift:6.3-${{ matrix.system }}
       # The tests make namespaces and loop devices, leave orphans to process 1, and store data outside the overlay file system.
@@ -33,6 +33,8 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare
+      # .ci/run would run these rows on the optimised build. Here they run as they do for a contributor.
+      - run: make test
       - run: .ci/run
 
   beds:

@@ -30,6 +30,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--tier", choices=TIERS, help="all rows up to this tier; without a ROW, the default is test")
     parser.add_argument("--shard", help="only the rows of this area")
     parser.add_argument("--again", action="store_true", help="also run the rows that have passed")
+    parser.add_argument("--optimised", action="store_true", help="use the optimised build for the unoptimised rows too")
     parser.add_argument("--stop", action="store_true", help="stop at the first failure")
     parser.add_argument("--bin", type=Path, help="run on the programs of this folder; builds and stores nothing")
     parser.add_argument("--list", action="store_true", help="only print the rows, with their commands")
@@ -100,6 +101,8 @@ def execute(root: Path, options: argparse.Namespace) -> bool:
     if options.verdict:
         return print_verdict(table)
     rows = select(table.rows, options.rows, options.tier, options.shard)
+    if options.optimised:
+        rows = [row.optimised() for row in rows]
     if options.list:
         print("\n".join(f"{row.name} ({row.area}, {row.tier}): {row.shows}\n    {row.run}" for row in rows))
         return True

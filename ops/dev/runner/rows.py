@@ -78,6 +78,10 @@ class Row:
     def is_in(self, tier: str) -> bool:
         return TIERS.index(self.tier) <= TIERS.index(tier)
 
+    def optimised(self) -> "Row":
+        """A row names the unoptimised build only to save compile time, so the optimised one can replace it."""
+        return dataclasses.replace(self, build="optimised") if self.build == "unoptimised" else self
+
 
 def load(root: Path) -> list[Row]:
     """Returns all rows of a checkout."""

@@ -44,7 +44,7 @@ class Snapshot:
 
     def key(self, row: Row) -> str:
         pages = self._pages if row.pages or "." in row.reads else ""
-        parts = (row, self._variables, self._shared, pages, self._digest(self.own_files(row)))
+        parts = (row.optimised(), self._variables, self._shared, pages, self._digest(self.own_files(row)))
         return hashlib.sha256(repr(parts).encode()).hexdigest()[:24]
 
     def own_files(self, row: Row) -> list[str]:

@@ -170,6 +170,14 @@ class Interruptions(Repository):
 
 
 class Verdicts(Repository):
+    def test_a_row_that_needs_no_optimisation_can_share_the_optimised_build(self):
+        self.write("ops/dev/build", '#!/bin/sh\necho "build$POSTHOUSE_UNOPTIMISED" >>build/ran\n')
+        self.row("one", '[ -z "$POSTHOUSE_UNOPTIMISED" ]', more='build = "unoptimised"')
+        self.row("two")
+        self.expect(0, "--optimised")
+        self.assertEqual(self.ran(), ["build", "one", "two"])
+        self.assertEqual(self.states(0), {"one": "passed", "two": "passed"})
+
     def test_a_pass_after_a_failure_is_flaky(self):
         self.row("one", "[ -e build/go ]")
         self.expect(1)
