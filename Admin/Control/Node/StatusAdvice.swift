@@ -1,6 +1,7 @@
 internal import AdminMessages
 internal import Base
 internal import Glibc
+internal import Settings
 
 /// Chooses what to type next for a node that does not serve: by its reasons, and by how it is run.
 struct StatusAdvice {
@@ -22,9 +23,11 @@ struct StatusAdvice {
   /// The database opens, and nobody serves it.
   func start(_ s: AdminNodeStatus) -> String {
     if isUnit, s.dataDirectory == "/var/lib/posthouse" { return "systemctl start posthoused" }
-    let isMember = causes(s).contains(.stoppedMember)
+    // `cluster create` and `cluster join` store the node's options in its directory.
+    let hasStoredOptions = unsafe access(ClusterLayer.path(in: s.dataDirectory), F_OK) == 0
+    let needsOptions = causes(s).contains(.stoppedMember) && !hasStoredOptions
     return "posthoused --data \(s.dataDirectory)"
-      + (isMember ? " --cluster HOST:PORT --cert-dir DIR, as it ran before" : "")
+      + (needsOptions ? " --cluster HOST:PORT --cert-dir DIR, as it ran before" : "")
   }
 
   /// The first reason for which there is a cure.

@@ -79,6 +79,8 @@ def from_the_tarball(report, site, programs):
     report.check("repeated commands leave the node running", int(pid) in n1.processes())
     n1.run(f"kill {pid}")
     report.check("the printed command stops the node", poll(120, lambda: not n1.processes()))
+    advice = n1.type("posthouse status").output
+    report.check("status names the command that starts it", "Next: posthoused --data /var/lib/posthouse\n" in advice)
     report.check("calls go on without the first node", n3.run(CALL).strip() == "AGAIN")
     n1.run("trap '' HUP; " + re.search(r"@reboot (.*)", created)[1] + " &")
     n2.run("posthouse check --wait 200s")
