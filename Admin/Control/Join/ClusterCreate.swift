@@ -107,7 +107,7 @@ enum ClusterCreate: Command {
       run.notes += [
         Note(""),
         Note(
-          "Run one of these on each further machine, within \(SettingText.text(JoinToken.defaultLife)):"
+          "Keep these tokens secret, and run one line on each further machine, within \(SettingText.text(JoinToken.defaultLife)):"
         ),
       ]
       run.notes += JoinCommandLine.notes(for: tokens, setup.call)

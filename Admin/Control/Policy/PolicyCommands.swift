@@ -122,7 +122,9 @@ enum PolicyExplain: Command {
       skill = "\(try SecretInput.root(of: call).tenant)/\(skill)"
     }
     guard let queue = QueueName(skill), queue.lane == nil else {
-      throw Fault(.usage, "write the skill as TENANT/SKILL")
+      throw Fault(
+        .usage, "write the skill as TENANT/SKILL; a peer's skill can be explained only at that peer"
+      )
     }
     let agent: AgentPattern = try checked { () throws(CredentialError) in
       try AgentPattern(typed: call.word(0), owner: queue.tenant, PolicyTerms())
