@@ -168,7 +168,10 @@ public struct ReplicaLeader: Sendable {
       let quicker = all[
         followers[all[0]].delay(at: now) <= followers[all[1]].delay(at: now) ? 0 : 1]
       followers[quicker].pace.isNeeded = true
-      if followers[quicker].sender.isInSync(slot) { return }
+      // The follower with the last write wins a failover, so one that declines slots must not have it alone.
+      if followers[quicker].sender.isInSync(slot), !followers[quicker].health.declinesSlots {
+        return
+      }
     }
     for at in all { followers[at].pace.isNeeded = true }
   }

@@ -15,6 +15,7 @@ private struct Replicas {
   var wire: [NodeID: [(request: ReplicaRequest, call: ReplicaLeader.CallID)]] = [b: [], c: []]
   var now = Instant.zero + .seconds(1)
   var heartbeat = Interval(nanoseconds: 0)
+  var fullDisks: Set<NodeID> = []
   private var lines: [String] = []
 
   /// Both replicas are in sync.
@@ -68,6 +69,7 @@ private struct Replicas {
     }
     if var answer, !losingAnswer {
       answer.heartbeat = heartbeat
+      answer.declinesSlots = fullDisks.contains(node)
       leader.receiveAnswer(answer, to: call, at: now)
     } else {
       leader.receiveFault(Fault(.unavailable), of: call, at: now)
@@ -93,6 +95,13 @@ private struct Replicas {
     #expect(
       replicas.followers[c]!.replicas[0]?.rank == ReplicaRank(epoch: 1, incarnation: 1, position: 6)
     )
+  }
+
+  @Test("A follower whose disk is full is not the only one to get a write at once")
+  mutating func fullFollower() {
+    replicas.fullDisks = [b]
+    #expect(replicas.write(5) + replicas.deliver(to: b) == ["n2 gets [5]", "committed [5]"])
+    #expect(replicas.write(6) == ["n2 gets [6]", "n3 gets [6]"])
   }
 
   @Test(
