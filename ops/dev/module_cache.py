@@ -1,6 +1,7 @@
 """The cache of the WebAssembly module's build: one folder for each step, named by a digest of the step's inputs.
 
 A folder never changes once it is complete, so any number of builds can share the cache and wait only for a common step.
+All checkouts of a user share it.
 """
 
 import contextlib
@@ -18,7 +19,9 @@ from collections.abc import Callable
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-CACHE = (ROOT / ".build/module-cache").resolve()
+CACHE = (Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "posthouse/module-build").resolve()
+# A download has no inputs that would renew it. It stays in the checkout, so that a new clone gets the newest sources.
+DOWNLOADS = (ROOT / ".build/module-cache").resolve()
 # A step that is made again drops its other versions that no build has used for this long.
 UNUSED_SECONDS = 3600
 SETUP = "run `ops/dev/setup module`"
@@ -67,9 +70,9 @@ def write(files: dict[str, bytes], folder: Path) -> None:
         (folder / name).write_bytes(content)
 
 
-def step(verb: str, name: str, inputs: object, make: Callable[[Path], None]) -> Path:
+def step(verb: str, name: str, inputs: object, make: Callable[[Path], None], cache: Path | None = None) -> Path:
     """Returns the folder that `make` has filled for these inputs, in this build or an earlier one."""
-    versions = CACHE / verb / name
+    versions = (cache or CACHE) / verb / name
     folder = versions / digest(repr((toolchain()[1], inputs)).encode())
     folder.mkdir(parents=True, exist_ok=True)
     os.utime(folder)

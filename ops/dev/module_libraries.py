@@ -17,7 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
-from module_cache import ROOT, SETUP, read, run, step, tool, write
+from module_cache import DOWNLOADS, ROOT, SETUP, read, run, step, tool, write
 
 
 @dataclass(frozen=True)
@@ -156,7 +156,7 @@ def newest_first(one: str, other: str) -> int:
 
 
 def download(package: str) -> Path:
-    return step("fetching", package, None, lambda out: fetch(package, out))
+    return step("fetching", package, None, lambda out: fetch(package, out), DOWNLOADS)
 
 
 @functools.cache
