@@ -39,11 +39,12 @@ struct ClusterCheck {
       health.ring.intent = AdminRingIntent(replicas: UInt32(min(3, serving)))
     }
     let lines = health.judge()
+    let audit = SurvivalAudit(world: world)
     // A verdict says nothing of a fault or a map that has come since.
-    if SurvivalAudit.isGreen(lines), up.map(\.starts) == processes,
+    if audit.isGreen(lines), up.map(\.starts) == processes,
       health.ring.revision == world.newestMap.revision
     {
-      SurvivalAudit(world: world).run()
+      audit.run()
     }
     for line in lines where line.grade != .ok {
       world.note("check", "at \(asked.name), \(line.check): \(line.text)")

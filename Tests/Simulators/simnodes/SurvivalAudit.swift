@@ -18,9 +18,11 @@ struct SurvivalAudit {
 
   unowned let world: World
 
-  static func isGreen(_ lines: [CheckLine]) -> Bool {
+  /// A warning that an episode has caused on purpose, such as that of an expired credential, does not count either.
+  func isGreen(_ lines: [CheckLine]) -> Bool {
     lines.allSatisfy { line in
-      line.grade == .ok || unrelated.contains { $0.rawValue == line.check }
+      line.grade == .ok || world.warnings[line.check] != nil
+        || Self.unrelated.contains { $0.rawValue == line.check }
     }
   }
 
